@@ -2,3 +2,4 @@
 file(GLOB_RECURSE FORMATS_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(formats STATIC ${FORMATS_SOURCES})
 target_link_libraries(formats PUBLIC os PRIVATE m)
+target_include_directories(formats SYSTEM PRIVATE ${XXHASH_INCLUDE_DIRS})

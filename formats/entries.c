@@ -265,6 +265,7 @@ struct line {
     struct slice value; /* raw JSON */
     bool is_base64;     /* applies to the value */
     bool has_expiry_field;
+    uint32_t key_form;
     struct typed_line typed;
 };
 
@@ -445,7 +446,7 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
 }
 
 /* Converts a Deno KV entry. The value is typed if the key's parts are, and plain JSON otherwise. */
-static const char *parse_deno(struct entries *entries, const struct line *line) {
+static const char *parse_deno(struct entries *entries, struct line *line) {
     struct deno deno = {
         .out = &entries->key, .members = entries->deno_members, .yield = entries->window.yield};
     bool is_typed;
@@ -454,6 +455,7 @@ static const char *parse_deno(struct entries *entries, const struct line *line) 
     if (!deno_key_of_json(&deno, line->parts, &is_typed)) {
         return deno.reason;
     }
+    line->key_form = deno.key_form;
     deno.out = &entries->value;
     if (!is_typed) {
         buffer_append_slice(&entries->value, line->value);
@@ -540,6 +542,7 @@ static enum error_code parse_line(struct entries *entries, const struct line *li
                                 .value = buffer_slice(&entries->value),
                                 .chunk = line->typed.chunk,
                                 .database = (unsigned)line->typed.database,
+                                .key_form = line->key_form,
                                 .ttl_ms = line->ttl_ms,
                                 .has_expiry_field = line->has_expiry_field || line->parts.size > 0,
                                 .expires_ms = line->ttl_ms > 0 ? 0 : line->expires_ms};
@@ -776,12 +779,13 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
         entry->has_expiry_field =
             positions[COLUMN_TTL] != ROW_CELLS_MAX || positions[COLUMN_ENCODING] != ROW_CELLS_MAX;
         entry->namespace_size = row_cell(&entries->table.row, positions[COLUMN_NAMESPACE]).size;
+        entry->key_form = entries->table.key_form;
         entry->expires_ms = entries->table.expires_ms;
         entries->n_non_json_values += entries->table.had_non_json_value;
         return finish_entry(entries, entry, found, error);
     }
     entries->is_done = entries->window.resume == RESUME_NEVER;
-    entries->is_whole = code == ERROR_NONE && entries->count > 0;
+    entries->is_whole = code == ERROR_NONE && entries->table.sql.dialect.markers.opened != 0;
     return code;
 }
 

@@ -67,6 +67,7 @@ struct entry {
     struct slice value; /* or the encoded elements of a collection */
     struct chunk chunk;
     unsigned database;
+    uint32_t key_form;     /* see formats/key_form.h */
     int64_t ttl_ms;        /* 0: none */
     int64_t expires_ms;    /* alternative to ttl_ms: a Unix time, or 0 if not given */
     bool has_expiry_field; /* the format records expiry itself, even if this entry has none */
@@ -101,7 +102,7 @@ struct entries {
     bool has_header;
     bool is_open; /* the opening { or [ has been read */
     bool is_done;
-    bool is_whole; /* the end of the object or the trailer has been read */
+    bool is_whole; /* the file's end marker has been read, so it is not truncated */
     struct buffer key;
     struct buffer value;
     struct buffer inner; /* wrangler: an object within the object */

@@ -4,6 +4,11 @@
 #include "base/number.h"
 #include "formats/input/field.h"
 
+/* A later "::" is part of the key. This limits the number of Redis keys that share a name. */
+enum { NAMESPACE_BYTES_MAX = LIMIT_PROJECT_NAME };
+
+static const char old_prefix[] = "sets:namespace:";
+
 void keyv_free(struct keyv_converter *keyv_converter) {
     buffer_free(&keyv_converter->name);
     buffer_free(&keyv_converter->value);
@@ -20,26 +25,32 @@ static struct slice skip_prefix(struct slice text, size_t size) {
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-/* Returns the offset of the first "::", or the key's size if there is none. */
+/* Returns the offset of the "::" after a namespace, or the key's size if there is none. */
 static size_t find_colons(struct slice key) {
-    size_t at = 0;
-    while (at < key.size && !starts_with(skip_prefix(key, at), slice_of("::"))) {
-        at++;
+    for (size_t at = 0; at < key.size && at <= NAMESPACE_BYTES_MAX; at++) {
+        if (starts_with(skip_prefix(key, at), slice_of("::"))) {
+            return at;
+        }
     }
-    return at;
+    return key.size;
+}
+
+/* Returns the key up to and including its first colon, or an empty slice. */
+static struct slice first_segment(struct slice key) {
+    const uint8_t *end = key.size > 0 ? memchr(key.data, ':', key.size) : NULL;
+    return slice_make(key.data, end != NULL ? (size_t)(end - key.data) + 1 : 0);
 }
 
 void keyv_from_redis(struct keyv_converter *keyv_converter, struct slice *key) {
-    struct slice old = slice_of("sets:namespace:");
+    struct slice old = slice_of(old_prefix);
     struct buffer *name = &keyv_converter->name;
     size_t colons = find_colons(*key);
     if (starts_with(*key, old)) {
         /* The rest may be NAMESPACE:NAMESPACE:KEY, because Keyv adds its own prefix too. */
         *key = skip_prefix(*key, old.size);
-        const uint8_t *end = memchr(key->data, ':', key->size);
-        size_t size = end != NULL ? (size_t)(end - key->data) + 1 : 0;
-        bool is_double = starts_with(skip_prefix(*key, size), slice_make(key->data, size));
-        *key = is_double ? skip_prefix(*key, size) : *key;
+        struct slice prefix = first_segment(*key);
+        struct slice rest = skip_prefix(*key, prefix.size);
+        *key = starts_with(rest, prefix) ? rest : *key;
         return;
     }
     /* In PROJECT:a::b, which has no store prefix, the double colon belongs to the key. */
@@ -76,6 +87,55 @@ bool keyv_convert_name(struct keyv_converter *keyv_converter, struct slice *key)
     }
     *key = skip_prefix(*key, project.size + 1);
     return true;
+}
+
+bool keyv_name_from_redis(struct keyv_converter *keyv_converter, struct slice *key) {
+    if (keyv_converter->kind != KEYV_NONE) {
+        keyv_from_redis(keyv_converter, key);
+    }
+    return keyv_convert_name(keyv_converter, key);
+}
+
+struct key_search {
+    struct keyv_converter *converter;
+    struct slice name;
+    struct key_set *keys;
+    struct buffer key;
+};
+
+/* Adds the concatenation of the parts, if the conversion confirms that it has the wanted name. */
+static void try_key(struct key_search *search, struct slice a, struct slice b, struct slice c) {
+    buffer_assign(&search->key, a);
+    buffer_append_slice(&search->key, b);
+    buffer_append_slice(&search->key, c);
+    struct slice name = buffer_slice(&search->key);
+    if (name.size > 0 && keyv_name_from_redis(search->converter, &name) &&
+        slice_equal(name, search->name)) {
+        key_set_add(search->keys, buffer_slice(&search->key));
+    }
+}
+
+void keyv_list_redis_keys(struct keyv_converter *keyv_converter, struct slice name,
+                          struct key_set *keys) {
+    struct key_search search = {.converter = keyv_converter, .name = name, .keys = keys};
+    struct buffer text = {0};
+    if (keyv_converter->kind == KEYV_PROJECTS || keyv_converter->kind == KEYV_KV) {
+        buffer_printf(&text, "%s:", keyv_converter->project);
+    }
+    buffer_append_slice(&text, name);
+    const struct slice full = text.size > 0 ? buffer_slice(&text) : slice_of("");
+    try_key(&search, slice_of(""), slice_of(""), full);
+    try_key(&search, slice_of(old_prefix), slice_of(""), full);
+    try_key(&search, slice_of(old_prefix), first_segment(full), full);
+    for (size_t at = 0; at < full.size && at <= NAMESPACE_BYTES_MAX; at++) {
+        if (full.data[at] == ':') { /* A namespace may contain colons, so it could end at each. */
+            struct slice namespace = slice_make(full.data, at);
+            try_key(&search, namespace, slice_of("::"), skip_prefix(full, at + 1));
+            try_key(&search, namespace, slice_of("::"), full);
+        }
+    }
+    buffer_free(&search.key);
+    buffer_free(&text);
 }
 
 /* --- values ----------------------------------------------------------------------------------- */

@@ -7,6 +7,7 @@
  * them without the wrapper. */
 #pragma once
 
+#include "base/key_set.h"
 #include "formats/entries.h"
 
 enum keyv_kind { KEYV_NONE, KEYV_PREFIXES, KEYV_PROJECTS, KEYV_KV };
@@ -39,4 +40,11 @@ bool keyv_convert_name(struct keyv_converter *keyv_converter, struct slice *key)
 /* Converts a key of @keyv/redis, NAMESPACE::KEY or in older releases sets:namespace:NAMESPACE:KEY,
  * to Keyv's own name for it. */
 void keyv_from_redis(struct keyv_converter *keyv_converter, struct slice *key);
+/* Converts a key of @keyv/redis to its name in the project. Returns false if it belongs to another
+ * namespace. Without Keyv, every key keeps its name. */
+bool keyv_name_from_redis(struct keyv_converter *keyv_converter, struct slice *key);
+/* The inverse: adds every key that keyv_name_from_redis() converts to `name`, which must not point
+ * into the converter. */
+void keyv_list_redis_keys(struct keyv_converter *keyv_converter, struct slice name,
+                          struct key_set *keys);
 void keyv_free(struct keyv_converter *keyv_converter);

@@ -57,6 +57,16 @@ static bool put_part(struct deno *deno, struct slice type, struct slice raw) {
            fail(deno, "a string is not valid Unicode: it contains an unpaired surrogate");
 }
 
+/* A typed number may be written as a string, such as "NaN". */
+static enum deno_part type_of_part(struct slice type, struct slice raw) {
+    return is_string(type, "Uint8Array")              ? DENO_PART_BYTES
+           : is_string(type, "bigint")                ? DENO_PART_BIGINT
+           : is_string(type, "number")                ? DENO_PART_NUMBER
+           : raw.data[0] == '"'                       ? DENO_PART_STRING
+           : raw.data[0] == 't' || raw.data[0] == 'f' ? DENO_PART_BOOLEAN
+                                                      : DENO_PART_NUMBER;
+}
+
 bool deno_key_of_json(struct deno *deno, struct slice parts, bool *is_typed) {
     struct json_cursor cursor = json_cursor_make(parts, true);
     struct slice name, raw, type, value;
@@ -68,9 +78,12 @@ bool deno_key_of_json(struct deno *deno, struct slice parts, bool *is_typed) {
         if (n++ > 0) {
             buffer_put_u8(deno->out, ':');
         }
-        if (!put_part(deno, type, has_type ? value : raw)) {
+        size_t start = deno->out->size;
+        raw = has_type ? value : raw;
+        if (!put_part(deno, type, raw)) {
             return false;
         }
+        deno_end_part(deno, type_of_part(type, raw), start);
     }
     return true;
 }

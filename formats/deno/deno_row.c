@@ -111,7 +111,11 @@ static bool put_double_part(struct deno *deno, struct slice *rest) {
     }
     *rest = slice_make(rest->data + sizeof bits, rest->size - sizeof bits);
     bool is_positive = bits >> 63 != 0; /* the encoding makes byte order match numeric order */
-    put_double(deno->out, double_of(is_positive ? bits ^ (UINT64_C(1) << 63) : ~bits));
+    double number = double_of(is_positive ? bits ^ (UINT64_C(1) << 63) : ~bits);
+    put_double(deno->out, number);
+    if (number == 0 && !is_positive) { /* The text of -0 has no sign. */
+        deno->key_form = key_form_add(deno->key_form, bits);
+    }
     return true;
 }
 
@@ -139,19 +143,23 @@ static bool put_integer_part(struct deno *deno, struct slice *rest, unsigned tag
     return true;
 }
 
-static bool put_part(struct deno *deno, struct slice *rest) {
+static bool put_part(struct deno *deno, struct slice *rest, enum deno_part *type) {
     unsigned tag = rest->data[0];
     *rest = slice_make(rest->data + 1, rest->size - 1);
     if (tag == 1 || tag == 2) {
+        *type = tag == 1 ? DENO_PART_BYTES : DENO_PART_STRING;
         return put_text_part(deno, rest);
     }
     if (tag >= 0x0B && tag <= 0x1D) {
+        *type = DENO_PART_BIGINT;
         return put_integer_part(deno, rest, tag);
     }
     if (tag == 0x26 || tag == 0x27) {
+        *type = DENO_PART_BOOLEAN;
         buffer_put_text(deno->out, tag == 0x27 ? "true" : "false");
         return true;
     }
+    *type = DENO_PART_NUMBER;
     return tag == 0x21 && put_double_part(deno, rest);
 }
 
@@ -160,9 +168,12 @@ bool deno_key_of_row(struct deno *deno, struct slice packed) {
         if (rest.size < packed.size) {
             buffer_put_u8(deno->out, ':');
         }
-        if (!put_part(deno, &rest)) {
+        size_t start = deno->out->size;
+        enum deno_part type;
+        if (!put_part(deno, &rest, &type)) {
             return fail(deno, "not a valid Deno KV key");
         }
+        deno_end_part(deno, type, start);
     }
     return true;
 }

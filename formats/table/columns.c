@@ -118,6 +118,7 @@ void columns_use_default_order(struct columns *columns, size_t width) {
     }
     columns->positions[COLUMN_KEY] = 0;
     columns->positions[COLUMN_VALUE] = 1;
+    columns->ignored_namespace = ROW_CELLS_MAX;
     columns->width = width;
 }
 
@@ -213,6 +214,8 @@ bool columns_parse_header(struct columns *columns, const struct row *row,
     if (!find_ttl(columns, row, reason)) {
         return false;
     }
+    size_t namespace = columns_position_of(row, "namespace");
+    columns->ignored_namespace = is_known(columns, namespace) ? ROW_CELLS_MAX : namespace;
     /* Its other columns are internal. */
     bool is_deno = columns->positions[COLUMN_ENCODING] != ROW_CELLS_MAX;
     for (size_t i = 0; i < columns->width && !is_deno; i++) {

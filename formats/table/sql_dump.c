@@ -341,11 +341,29 @@ static enum row_status skip_delimited(struct sql_text *text) {
     return line.size > 0 ? ROW_NONE : sql_at_end(text);
 }
 
+/* Notes a complete statement that opens or closes a pair of markers. */
+static void note_marker(struct sql_text text) {
+    static const char *const commits[] = {"COMMIT", "END"};
+    struct sql_markers *markers = &text.dialect->markers;
+    if (sql_accept_word(&text, "BEGIN")) {
+        sql_markers_set(markers, SQL_MARKER_TRANSACTION, true);
+    } else if (TAKE_ANY(&text, commits)) {
+        sql_markers_set(markers, SQL_MARKER_TRANSACTION, false);
+    } else if (sql_accept_word(&text, "UNLOCK")) {
+        sql_markers_set(markers, SQL_MARKER_LOCK, false);
+    } else if (sql_accept_word(&text, "START") && sql_accept_word(&text, "TRANSACTION")) {
+        sql_markers_set(markers, SQL_MARKER_TRANSACTION, true);
+    } else if (sql_accept_word(&text, "LOCK") && sql_accept_word(&text, "TABLES")) {
+        sql_markers_set(markers, SQL_MARKER_LOCK, true);
+    }
+}
+
 static enum row_status read_other(struct parser *parser) {
     static const char *const sqlite_keywords[] = {"PRAGMA", "BEGIN TRANSACTION"};
     static const char *const mysql_keywords[] = {"LOCK"};
     struct sql_text *text = &parser->text;
     struct sql_dialect *dialect = text->dialect;
+    const struct sql_text statement = *text;
     size_t start = text->at;
     if (sql_accept_word(text, "ROLLBACK")) {
         return sql_fail(text, "the dump ends in ROLLBACK, which sqlite3 writes when it cannot read "
@@ -360,6 +378,8 @@ static enum row_status read_other(struct parser *parser) {
     enum row_status status = sql_skip_simple(text);
     if (is_set && status == ROW_NONE) {
         sql_detect_dialect(dialect, slice_make(text->text.data + start, text->at - start));
+    } else if (status == ROW_NONE) {
+        note_marker(statement);
     }
     return status;
 }

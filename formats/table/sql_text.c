@@ -123,10 +123,14 @@ void sql_skip_space(struct sql_text *text) {
         if (!is_line && !starts_with(text, "/*")) {
             return;
         }
-        if (!skip_through(text, slice_of(is_line ? "\n" : "*/"))) {
+        bool is_ended = skip_through(text, slice_of(is_line ? "\n" : "*/"));
+        struct slice passed = slice_make(text->text.data + start, text->at - start);
+        if (text->is_between_statements && (is_ended || text->is_whole)) {
+            sql_markers_read_comment(&text->dialect->markers, passed);
+        }
+        if (!is_ended) {
             return;
         }
-        struct slice passed = slice_make(text->text.data + start, text->at - start);
         if (is_command) {
             detect_from_command(text->dialect, passed);
         } else if (c == '\\' && text->is_between_statements) {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include "formats/table/row.h"
+#include "formats/table/sql_markers.h"
 
 enum sql_string_escaping {
     SQL_STRINGS_UNKNOWN,
@@ -19,6 +20,7 @@ struct sql_dialect {
     bool has_backticks;     /* around names, as MySQL has them */
     bool defaults_to_plain; /* treat an ambiguous string as plain instead of rejecting it */
     struct buffer database; /* from the latest USE or \connect */
+    struct sql_markers markers;
 };
 
 /* Sets the dialect from --format: "mysql", or "sql" for any other. */

@@ -3,10 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hash_table.h"
 #include "base/number.h"
 #include "base/settings_text.h"
 #include "formats/deno/deno.h"
 #include "formats/input/field.h"
+#include "formats/key_form.h"
 #include "formats/table/copy_text.h"
 #include "formats/table/csv.h"
 
@@ -104,6 +106,19 @@ static bool has_stray_blanks(const struct table *table) {
     return table->format == TABLE_CSV && !is_keyv(value) && (is_key_bad || is_value_bad);
 }
 
+/* A namespace is part of the source's key, whether it becomes a prefix or is left out. */
+static uint32_t form_of_key(const struct table *table) {
+    size_t position = table->columns.positions[COLUMN_NAMESPACE];
+    if (position != ROW_CELLS_MAX) {
+        struct slice prefix = row_cell(&table->row, position);
+        return key_form_add_part(KEY_FORM_VERBATIM, prefix.size > 0, prefix);
+    }
+    position = table->columns.ignored_namespace;
+    return position != ROW_CELLS_MAX
+               ? key_form_add(KEY_FORM_VERBATIM, hash_bytes(row_cell(&table->row, position)))
+               : KEY_FORM_VERBATIM;
+}
+
 /* Newer Keyv tables store the namespace in its own column. Their `expires` column duplicates the
  * expiry time in the value. */
 static enum error_code parse_keyv(struct table *table, const struct window *window,
@@ -143,6 +158,7 @@ static enum error_code parse_deno(struct table *table, const struct window *wind
     bool ok = deno_key_of_row(&deno, *key);
     deno.out = &table->value;
     ok = ok && deno_value_of_row(&deno, *value, encoding);
+    table->key_form = deno.key_form;
     table->had_non_json_value = deno.had_non_json_type;
     *key = buffer_slice(&table->key);
     *value = buffer_slice(&table->value);
@@ -183,6 +199,7 @@ static enum error_code parse_row(struct table *table, const struct window *windo
         *key = csv_unescape(*key);
         *value = csv_unescape(*value);
     }
+    table->key_form = form_of_key(table);
     enum error_code code = parse_keyv(table, window, key, *value, error);
     return code == ERROR_NONE ? parse_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
 }
@@ -295,6 +312,13 @@ static enum error_code check_end(const struct table *table, const struct window 
     }
     if (table->sql.state != SQL_STATEMENTS) {
         return window_refuse(window, "the dump is truncated: it ends within a statement", error);
+    }
+    const char *missing = sql_markers_missing(&table->sql.dialect.markers);
+    if (missing != NULL) {
+        return error_set(error, ERROR_INVALID,
+                         "line %" PRIu64 ": the dump is truncated: it ends without \"%s\". Create "
+                         "it again, or append that line if you have shortened it on purpose",
+                         window->line, missing);
     }
     if (table->sql.found) {
         return ERROR_NONE;

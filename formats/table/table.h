@@ -25,6 +25,7 @@ struct table {
     struct columns columns;
     struct buffer key; /* holds a key that was assembled from parts */
     struct buffer value;
+    uint32_t key_form;       /* of the row's key; see formats/key_form.h */
     int64_t expires_ms;      /* the row's expiry as a Unix time, or 0 if not given */
     bool had_non_json_value; /* the row's value contained a type that JSON lacks */
 };

@@ -135,6 +135,31 @@ int importer_flush(struct importer *importer) {
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
+/* Refuses a key whose name belongs to another key of the file, and then clears *target. */
+static int check_conflict(struct importer *importer, const struct entry *entry,
+                          struct import_target **target) {
+    char label[ENTRIES_LABEL_SIZE], message[ERROR_MESSAGE_SIZE] = "";
+    uint64_t scope = (*target)->id * LIMIT_DATABASES + entry->database;
+    enum origins_result result =
+        origins_add(&importer->origins, scope, entry->key, entry->key_form);
+    if (result == ORIGINS_ACCEPTED) {
+        return 0;
+    }
+    *target = NULL;
+    if (result != ORIGINS_FULL) {
+        snprintf(message, sizeof message,
+                 result == ORIGINS_CONFLICT
+                     ? "conflict: this key and a different, earlier key both become %s; remove or "
+                       "rename one of them"
+                     : "cannot check %s for a conflict with the many plain keys before it; import "
+                       "the two kinds of keys from separate files",
+                 entries_label(entry->key, label));
+    }
+    return importer->callbacks->refuse(
+        importer->data, result == ORIGINS_FULL ? IMPORT_TOO_MANY_KEYS : IMPORT_CONFLICT,
+        entry->line, slice_of(message));
+}
+
 static int enqueue(void *data, const struct entry *entry) {
     struct importer *importer = data;
     struct import_row row = {.key_size = entry->key.size,
@@ -146,6 +171,9 @@ static int enqueue(void *data, const struct entry *entry) {
                              .queued_ns = clock_monotonic_ns(),
                              .line = entry->line};
     int code = importer->callbacks->admit(importer->data, entry, &row.target);
+    if (code == 0 && row.target != NULL && row.chunk.number == 0) {
+        code = check_conflict(importer, entry, &row.target);
+    }
     /* Without this, the rest of a skipped collection could continue an earlier, unfinished one. */
     importer->skips_pieces = row.target == NULL || (importer->skips_pieces && row.chunk.number > 0);
     if (code != 0 || importer->skips_pieces) {
@@ -286,10 +314,11 @@ uint64_t importer_queued_keys(const struct importer *importer) {
 
 struct import_tally importer_tally(const struct importer *importer) {
     bool is_queued = importer->replaces && !importer->is_staged;
-    return (struct import_tally){.n_copied =
-                                     is_queued ? importer_queued_keys(importer) : importer->n_keys,
-                                 .n_expired = importer->n_expired + importer->entries.n_absent,
-                                 .n_excluded = importer->n_other_namespace};
+    return (struct import_tally){
+        .source = importer->entries.is_whole ? SOURCE_COMPLETE : SOURCE_UNVERIFIED,
+        .n_copied = is_queued ? importer_queued_keys(importer) : importer->n_keys,
+        .n_expired = importer->n_expired + importer->entries.n_absent,
+        .n_excluded = importer->n_other_namespace};
 }
 
 const char *importer_check_replacement(const struct importer *importer,
@@ -340,6 +369,7 @@ void importer_free(struct importer *importer) {
     clear_queue(importer);
     mem_free(importer->rows);
     key_set_free(&importer->seen);
+    origins_free(&importer->origins);
     entries_free(&importer->entries);
     text_input_free(&importer->text);
     keyv_free(&importer->keyv_converter);

@@ -10,6 +10,7 @@
 #include "formats/keyv.h"
 #include "formats/transfer/evictions.h"
 #include "formats/transfer/loader.h"
+#include "formats/transfer/origins.h"
 #include "formats/transfer/stage.h"
 #include "formats/transfer/tally.h"
 
@@ -68,6 +69,8 @@ static inline void import_row_release(struct import_row *row) {
 enum import_refusal {
     IMPORT_SYNTAX,             /* the message is the parser's; see entries.window.resume */
     IMPORT_NOT_KEYV,           /* has no message */
+    IMPORT_CONFLICT,           /* the message names the key that two source keys map to */
+    IMPORT_TOO_MANY_KEYS,      /* exceeds origins.keys_max; has no message, and ends the import */
     IMPORT_QUOTA,              /* predicted by a dry run; has no message */
     IMPORT_TRIAL_WRITE_FAILED, /* an error reply before a replacement, which has changed nothing */
     IMPORT_REPLY               /* the message is the server's error reply */
@@ -108,6 +111,7 @@ struct importer {
     size_t queue_bytes_max;
     size_t transaction_bytes_max; /* a larger row is sent alone */
     size_t seen_bytes_max;        /* beyond it, a dry run may charge a repeated key twice */
+    struct origins origins;       /* the caller sets its keys_max */
 
     struct text_input text;
     struct entries entries;

@@ -7,8 +7,15 @@ uint64_t import_tally_total(const struct import_tally *tally) {
     return tally->n_copied + tally->n_expired + tally->n_excluded + tally->n_skipped;
 }
 
+bool import_tally_has_all_keys(const struct import_tally *tally) {
+    return tally->source == SOURCE_COMPLETE && tally->n_skipped == 0;
+}
+
 enum import_objection import_tally_check(const struct import_tally *tally,
                                          struct import_consent consent) {
+    if (tally->source == SOURCE_STALE && !consent.allows_stale) {
+        return OBJECTION_STALE;
+    }
     if (tally->n_skipped > 0 && !consent.allows_skipped) {
         return OBJECTION_SKIPPED;
     }
@@ -36,4 +43,7 @@ void import_tally_put(const struct import_tally *tally, struct buffer *out) {
     put_count(out, "expired", tally->n_expired);
     put_count(out, "excluded", tally->n_excluded);
     put_count(out, "skipped", tally->n_skipped);
+    if (tally->source == SOURCE_STALE) {
+        json_put_bool(out, "stale", true);
+    }
 }

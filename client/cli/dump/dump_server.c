@@ -175,6 +175,7 @@ int dump_server_start(struct dump_server *server, const struct cli *cli, const c
     snprintf(url->host, sizeof url->host, "%.1000s/socket", server->scratch.path);
     snprintf(url->label, sizeof url->label, "%s", name);
     code = code == EXIT_OK ? dump_file_prepare(&dump, cli, &server->scratch, name, path) : code;
+    server->is_aof = code == EXIT_OK && dump.is_aof;
     return code == EXIT_OK ? load(server, cli, &dump, url) : code;
 }
 

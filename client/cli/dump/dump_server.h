@@ -13,6 +13,7 @@ enum { DUMP_DATABASES = 1024 };
 struct dump_server {
     struct scratch scratch;
     bool has_scratch;
+    bool is_aof; /* the dump is loaded as an append-only file */
     pid_t pid;
 };
 

@@ -39,6 +39,7 @@ const struct exit_meaning exit_meanings[] = {
 #define REDIS_SOURCE_OPTIONS                                                                       \
     {"source-db", 0, "NUMBER", NULL, "read only this database of Redis"},                          \
     {"single-node", 0, NULL, NULL, "read only the named primary of a Redis Cluster"},              \
+    {"allow-stale", 0, NULL, NULL, "accept a Redis replica that is cut off from its primary"},     \
     {"source-ca-file", 0, "FILE", "@file", "CA certificates to trust for Redis (PEM)"},            \
     {"source-cert-file", 0, "FILE", "@file", "client certificate for Redis (PEM)"},                \
     {"source-key-file", 0, "FILE", "@file", "private key of --source-cert-file"}
@@ -289,6 +290,8 @@ const struct command command_table[] = {
      NULL,
      {{"match", 0, "PATTERN", NULL, "compare only the keys that match this glob pattern"},
       {"db", 0, "NUMBER", NULL, "compare this database of the project with that of the URL"},
+      {"keyv", 0, "KIND", "prefixes projects kv",
+       "convert the keys and values of Redis as import --keyv does before comparing them"},
       REDIS_SOURCE_OPTIONS,
       {"ttl-tolerance", 0, "TIME", NULL, "accepted difference between expiry times; default 5s"},
       {"progress", 0, "WHEN", "auto always never", "how to show progress, as for export"}}},
@@ -298,7 +301,8 @@ const struct command command_table[] = {
      "Reads standard input if FILE is omitted or is -. Accepts the output of export and exports "
      "from the Invoke platform's admin interface. In the object format, each value is stored as "
      "its JSON text. Memory use "
-     "depends on the largest value, not on the file size.\n\n"
+     "depends on the largest value, not on the file size, except for Deno KV and tables with a "
+     "namespace column (see --max-keys).\n\n"
      "The merge strategy (the default) adds and overwrites keys in file order, in batches of up to "
      "1000. If it is interrupted, earlier batches remain stored, and it is safe to run again.\n\n"
      "The replace strategy atomically replaces all keys of the project with those in the file. If "
@@ -311,12 +315,14 @@ const struct command command_table[] = {
      "Cloudflare files for `wrangler kv bulk put` are detected automatically; the output of "
      "`wrangler kv bulk get` needs --format wrangler. Deno KV exports in JSON lines are also "
      "accepted, as is its database: sqlite3 FILE .dump | invoke-kv import --table kv. The parts of "
-     "Deno keys are joined with colons.\n\n"
+     "Deno keys are joined with colons. Two different keys that would get the same name are "
+     "reported as a conflict.\n\n"
      "With redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=DB], "
      "the command copies the keys and expiry times of a running Redis, Valkey or KeyDB server, "
      "and follows changes until you press Ctrl-C. Stop the server's writers first. The command "
-     "then reports whether the copy is complete, and exits with status 1 if it skipped keys or the "
-     "server is still being written. "
+     "then reports whether the copy is complete, and exits with status 1 if it skipped keys, or if "
+     "the "
+     "server is still being written or is a replica that is cut off from its primary. "
      "A URL without DB copies databases 0 to 15, and any node of a Redis Cluster stands for all of "
      "its primaries. "
      "Pass the password in "
@@ -355,8 +361,9 @@ const struct command command_table[] = {
        "when importing from Redis: copy only keys that match this pattern, such as 'session:*'"},
       REDIS_SOURCE_OPTIONS,
       {"max-keys", 0, "NUMBER", NULL,
-       "how many keys of a running Redis to track, at up to 28 bytes of memory each; default "
-       "100000000"},
+       "how many keys of a running Redis to track, or of a file to check for conflicts, at up to "
+       "28 "
+       "bytes of memory each; default 100000000"},
       {"quiet-period", 0, "TIME", NULL,
        "how long Redis must receive no writes before the copy counts as complete; default 2s"},
       {"within", 0, "TIME", NULL,

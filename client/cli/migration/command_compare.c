@@ -14,7 +14,9 @@
 #include "client/cli/migration/source_options.h"
 #include "client/cli/progress.h"
 #include "client/cli/redis/redis_collection.h"
+#include "client/cli/redis/redis_keyv.h"
 #include "client/cli/transfer/cli_runner.h"
+#include "client/cli/transfer/import_file.h"
 #include "formats/input/field.h"
 #include "formats/transfer/export.h"
 #include "os/clock.h"
@@ -37,15 +39,21 @@ struct comparison {
     struct error error;          /* of the source */
     struct cli_runner runner;
     struct exporter exporter; /* reads the project */
+    struct keyv_converter keyv_converter;
+    bool allows_stale;
     int64_t tolerance_ms;
     struct progress progress;
     struct progress_state state;
     uint64_t n_differences;
+    uint64_t n_excluded; /* keys of the current page that --keyv leaves out */
 
     struct redis_item items[SOURCE_BATCH_KEYS];
+    bool is_compared[SOURCE_BATCH_KEYS]; /* false if the item does not stand for a key of the
+                                            project */
     struct summary theirs[SOURCE_BATCH_KEYS];
     struct summary ours[SOURCE_BATCH_KEYS];
-    size_t at; /* the item that the exporter has reached */
+    bool has_project_names; /* the items are keys of the project that the source lacks */
+    size_t at;              /* the item that the exporter has reached */
 };
 
 static int check_source(const struct comparison *job, enum error_code code) {
@@ -53,6 +61,19 @@ static int check_source(const struct comparison *job, enum error_code code) {
         return source_fail(job->cli, job->selection.url.label, &job->error);
     }
     return cli_interrupted ? cli_fail(job->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
+}
+
+static bool uses_keyv(const struct comparison *job) {
+    return job->keyv_converter.kind != KEYV_NONE;
+}
+
+/* Returns an item's name in the project, which is valid until the next conversion. */
+static struct slice name_of(struct comparison *job, size_t i) {
+    struct slice name = job->items[i].entry.key;
+    if (!job->has_project_names) {
+        (void)keyv_name_from_redis(&job->keyv_converter, &name);
+    }
+    return name;
 }
 
 /* --- reading a batch -------------------------------------------------------------------------- */
@@ -77,18 +98,43 @@ static enum error_code summarize_item(struct comparison *job, size_t i) {
     if (item->is_large) {
         return redis_collection_read(job->source, item, summarize, &job->theirs[i], &job->error);
     }
+    const struct entry entry = redis_keyv_convert(&job->keyv_converter, item);
     if (item->kind == REDIS_STRING || redis_item_is_collection(item)) {
-        item->entry.ttl_ms = redis_item_ttl_ms(item);
-        (void)summarize(&job->theirs[i], &item->entry);
-    } else if (item->kind != REDIS_MISSING) {
+        (void)summarize(&job->theirs[i], &entry);
+    } else if (item->kind != REDIS_MISSING && item->kind != REDIS_EXCLUDED) {
         job->theirs[i].type = "unsupported";
     }
     return ERROR_NONE;
 }
 
+static enum error_code classify_items(struct comparison *job, size_t count) {
+    struct keyv_lookup lookup = {0};
+    if (uses_keyv(job)) {
+        keyv_lookup_add_items(&lookup, &job->keyv_converter, job->items, count);
+    }
+    enum error_code code = keyv_lookup_run(&lookup, &job->keyv_converter, &job->nodes, &job->error);
+    code = code == ERROR_NONE ? redis_source_measure(job->source, job->items, count, &job->error)
+                              : code;
+    for (size_t i = 0; i < count && code == ERROR_NONE; i++) {
+        struct redis_item *item = &job->items[i];
+        job->is_compared[i] = keyv_lookup_classify(&lookup, &job->keyv_converter, item) &&
+                              item->kind != REDIS_BAD_KEY && item->kind != REDIS_CONFLICT;
+        job->n_excluded += item->kind == REDIS_EXCLUDED;
+    }
+    keyv_lookup_free(&lookup);
+    return code;
+}
+
 static int read_source(struct comparison *job, size_t count) {
     struct redis_item *items = job->items;
-    enum error_code code = redis_source_measure(job->source, items, count, &job->error);
+    if (job->has_project_names) {
+        for (size_t i = 0; i < count; i++) {
+            job->is_compared[i] = true;
+            job->theirs[i] = (struct summary){0};
+        }
+        return EXIT_OK;
+    }
+    enum error_code code = classify_items(job, count);
     code = code == ERROR_NONE ? redis_collections_read_small(job->source, items, count, &job->error)
                               : code;
     for (size_t i = 0, end = 0; i < count && code == ERROR_NONE; i++) {
@@ -108,7 +154,7 @@ static int read_source(struct comparison *job, size_t count) {
 /* The exporter keeps the order of the keys, and omits missing ones. */
 static int summarize_exported(void *data, const struct entry *entry) {
     struct comparison *job = data;
-    while (!slice_equal(job->items[job->at].entry.key, entry->key)) {
+    while (!job->is_compared[job->at] || !slice_equal(name_of(job, job->at), entry->key)) {
         job->at++;
         ASSERT(job->at < SOURCE_BATCH_KEYS);
     }
@@ -123,15 +169,17 @@ static int fail_read(void *data, bool is_reply, struct slice message) {
 }
 
 static int read_project(struct comparison *job, size_t count) {
+    struct buffer name = {0};
     int code = EXIT_OK;
     job->at = 0;
     memset(job->ours, 0, sizeof job->ours);
-    for (const struct redis_item *item = job->items; item < job->items + count && code == EXIT_OK;
-         item++) {
-        code = item->kind != REDIS_BAD_KEY
-                   ? exporter_add(&job->exporter, item->entry.key, item->size)
-                   : EXIT_OK;
+    for (size_t i = 0; i < count && code == EXIT_OK; i++) {
+        if (job->is_compared[i]) {
+            buffer_assign(&name, name_of(job, i)); /* The exporter's callback converts names too. */
+            code = exporter_add(&job->exporter, buffer_slice(&name), job->items[i].size);
+        }
     }
+    buffer_free(&name);
     return code == EXIT_OK ? exporter_flush(&job->exporter) : code;
 }
 
@@ -151,6 +199,10 @@ static const char *find_difference(const struct comparison *job, size_t i,
                                    char detail[DETAIL_SIZE]) {
     const struct summary *theirs = &job->theirs[i], *ours = &job->ours[i];
     const struct fingerprint *a = &theirs->fingerprint, *b = &ours->fingerprint;
+    if (job->items[i].kind == REDIS_CONFLICT) {
+        snprintf(detail, DETAIL_SIZE, "another key of Redis has the same name in the project");
+        return "conflict";
+    }
     if (theirs->type == NULL || ours->type == NULL) {
         snprintf(detail, DETAIL_SIZE, "only in %s", ours->type == NULL ? "Redis" : "the project");
         if (is_absent_or_expiring(job, theirs) && is_absent_or_expiring(job, ours)) {
@@ -228,10 +280,11 @@ static int compare_source_keys(struct comparison *job) {
     int code = EXIT_OK;
     for (bool is_last = false; code == EXIT_OK && !is_last;) {
         struct key_set keys = {0}, suspects = {0};
+        job->n_excluded = 0;
         code = check_source(job, redis_source_scan(job->source, &keys, &is_last, &job->error));
         code = code == EXIT_OK ? compare_keys(job, &keys, &suspects) : code;
         code = code == EXIT_OK ? compare_keys(job, &suspects, NULL) : code;
-        job->state.count += keys.count;
+        job->state.count += keys.count - job->n_excluded;
         job->state.bytes = job->exporter.bytes;
         progress_update(&job->progress, &job->state);
         key_set_free(&keys);
@@ -277,6 +330,42 @@ static int compare_absent(struct comparison *job, const struct key_set *keys) {
     return code;
 }
 
+/* Whether --match selects any key of Redis that would get this name. */
+static bool is_selected(struct comparison *job, struct slice name) {
+    struct key_set keys = {0};
+    struct slice key;
+    bool matches = job->selection.pattern == NULL;
+    keyv_list_redis_keys(&job->keyv_converter, name, &keys);
+    for (size_t at = 0; !matches && key_set_next(&keys, &at, &key);) {
+        matches = redis_source_matches(job->source, key);
+    }
+    key_set_free(&keys);
+    return matches;
+}
+
+/* Compares those of the project's keys for which no node has a key of Keyv. */
+static int compare_absent_names(struct comparison *job, const struct key_set *names) {
+    struct keyv_lookup lookup = {0};
+    struct key_set absent = {0};
+    struct slice name;
+    for (size_t at = 0; key_set_next(names, &at, &name);) {
+        keyv_lookup_add(&lookup, name);
+    }
+    int code =
+        check_source(job, keyv_lookup_run(&lookup, &job->keyv_converter, &job->nodes, &job->error));
+    for (size_t at = 0; code == EXIT_OK && key_set_next(names, &at, &name);) {
+        if (keyv_lookup_count(&lookup, name) == 0 && is_selected(job, name)) {
+            key_set_add(&absent, name);
+        }
+    }
+    job->has_project_names = true;
+    code = code == EXIT_OK ? compare_keys(job, &absent, NULL) : code;
+    job->has_project_names = false;
+    key_set_free(&absent);
+    keyv_lookup_free(&lookup);
+    return code;
+}
+
 static int print_extra(void *data, struct slice key) {
     struct comparison *job = data;
     if (redis_source_matches(job->source, key)) {
@@ -310,7 +399,8 @@ static int compare_database(struct comparison *job, unsigned database) {
     while (code == EXIT_OK && !walk.is_done) {
         struct key_set keys = {0};
         code = walk_next(job->cli, &walk, collect_key, &keys);
-        for (size_t i = 0; i < job->nodes.count && code == EXIT_OK; i++) {
+        code = code == EXIT_OK && uses_keyv(job) ? compare_absent_names(job, &keys) : code;
+        for (size_t i = 0; i < job->nodes.count && code == EXIT_OK && !uses_keyv(job); i++) {
             job->source = &job->nodes.all[i].source;
             code = compare_absent(job, &keys);
         }
@@ -350,32 +440,58 @@ static int compare_all_databases(struct comparison *job) {
 
 static int report(struct comparison *job) {
     struct cli *cli = job->cli;
+    const struct redis_node *stale = redis_nodes_find_stale(&job->nodes);
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_unsigned(&cli->out, "compared", job->state.count);
         json_put_unsigned(&cli->out, "differences", job->n_differences);
+        if (stale != NULL) {
+            json_put_bool(&cli->out, "stale", true);
+        }
         cli_json_close(cli);
     } else {
         cli_print(cli, "keys in Redis: %" PRIu64 ", differences: %" PRIu64 "\n", job->state.count,
                   job->n_differences);
     }
+    if (stale != NULL && !job->allows_stale) {
+        int code = cli_flush(cli);
+        return code != EXIT_OK ? code
+                               : cli_fail(cli, EXIT_NEGATIVE_RESULT,
+                                          "%s " SOURCE_IS_STALE
+                                          ". Compare with the primary, or pass --allow-stale",
+                                          stale->url.label);
+    }
     return job->n_differences > 0 ? EXIT_NEGATIVE_RESULT : EXIT_OK;
+}
+
+static int read_options(struct comparison *job, const struct arguments *arguments) {
+    struct cli *cli = job->cli;
+    int code = keyv_choose(&job->keyv_converter, cli, arguments);
+    job->selection.has_all_databases = !cli->has_database && !uses_keyv(job);
+    job->allows_stale = argument_option(arguments, "allow-stale") != NULL;
+    if (code == EXIT_OK) {
+        code = source_options_read(&job->selection, cli, arguments, arguments->words[0]);
+    }
+    if (code == EXIT_OK && uses_keyv(job) && job->selection.is_single_node) {
+        return cli_fail(cli, EXIT_USAGE,
+                        "--keyv cannot be used with --single-node, because the key for a name may "
+                        "be on any primary");
+    }
+    return code == EXIT_OK ? argument_duration(cli, arguments, "ttl-tolerance", &job->tolerance_ms)
+                           : code;
 }
 
 int run_compare(struct cli *cli, const struct arguments *arguments) {
     static const struct exporter_callbacks callbacks = {.fail = fail_read,
                                                         .encode = summarize_exported};
     struct comparison *job = mem_zalloc(1, sizeof *job);
-    job->selection.has_all_databases = !cli->has_database;
     job->cli = cli;
     job->tolerance_ms = TOLERANCE_MS;
     cli_runner_init(&job->runner, cli, true);
     job->exporter = (struct exporter){
         .runner = &job->runner.base, .callbacks = &callbacks, .data = job, .allows_torn = true};
     cli_catch_signals();
-    int code = source_options_read(&job->selection, cli, arguments, arguments->words[0]);
-    code = code == EXIT_OK ? argument_duration(cli, arguments, "ttl-tolerance", &job->tolerance_ms)
-                           : code;
+    int code = read_options(job, arguments);
     code = code == EXIT_OK
                ? progress_start(&job->progress, cli, argument_option(arguments, "progress"),
                                 "compared", "key")
@@ -388,10 +504,13 @@ int run_compare(struct cli *cli, const struct arguments *arguments) {
                                                 : compare_database(job, 0);
         code =
             code == EXIT_OK ? check_source(job, redis_nodes_check(&job->nodes, &job->error)) : code;
+        code = code == EXIT_OK ? check_source(job, redis_nodes_read_links(&job->nodes, &job->error))
+                               : code;
         progress_end(&job->progress, &job->state, code != EXIT_OK);
     }
     code = code == EXIT_OK ? report(job) : code;
     redis_nodes_close(&job->nodes);
+    keyv_free(&job->keyv_converter);
     exporter_free(&job->exporter);
     cli_runner_free(&job->runner);
     mem_free(job);

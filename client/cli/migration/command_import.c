@@ -24,7 +24,7 @@ static int check_options(const struct cli *cli, const struct arguments *argument
                    {"quiet-period", true},   {"within", true},           {"reconnect", true},
                    {"notifications", true},  {"source-db", true},        {"single-node", true},
                    {"source-ca-file", true}, {"source-cert-file", true}, {"source-key-file", true},
-                   {"max-keys", true}};
+                   {"allow-stale", true}};
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
         if (options[i].for_server != is_server &&
             argument_option(arguments, options[i].name) != NULL) {
@@ -80,6 +80,7 @@ static int import_source(struct cli *cli, const struct arguments *arguments, con
                                                 : OVERDRAFT_NEVER};
     mode.consent.allows_skipped = argument_option(arguments, "skip-refused") != NULL;
     mode.consent.allows_empty = argument_option(arguments, "allow-empty") != NULL;
+    mode.consent.allows_stale = argument_option(arguments, "allow-stale") != NULL;
     bool is_server =
         is_redis_url(path) || (argument_option(arguments, "format") == NULL &&
                                is_redis_dump(unpacked_path != NULL ? unpacked_path : path));

@@ -1,6 +1,7 @@
 #include "client/cli/migration/connect.h"
 
 #include "base/plural.h"
+#include "client/cli/migration/replica.h"
 #include "client/cli/migration/scan.h"
 #include "client/cli/migration/source_options.h"
 #include "client/cli/redis/redis_info.h"
@@ -24,16 +25,24 @@ int connect_source(struct migration *migration) {
         return source_fail(migration->cli, url->label, &error);
     }
     size_t count = migration->nodes.count;
+    int code = replica_read_links(migration);
     if (migration->nodes.owners != NULL) {
         cli_note(migration->cli, "%s belongs to a Redis Cluster: reading its %zu %s", url->label,
                  count, plural(count, "primary", "primaries"));
-    } else if (redis_source_is_replica(&migration->node->source)) {
+    } else if (migration->node->link.state == LINK_UP) {
         cli_note(
             migration->cli,
             "%s is a replica: changes that it has not received from its primary are not copied",
             url->label);
     }
-    return scan_find_databases(migration);
+    if (migration->nodes.is_cluster && migration->selection.is_single_node &&
+        migration->keyv_converter.kind != KEYV_NONE) {
+        cli_note(migration->cli,
+                 "warning: with --single-node, conflicts with the keys of other primaries are not "
+                 "detected");
+    }
+    replica_warn(migration);
+    return code == EXIT_OK ? scan_find_databases(migration) : code;
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 #include "client/cli/migration/copy.h"
 
 #include "client/cli/redis/redis_collection.h"
+#include "client/cli/redis/redis_keyv.h"
 #include "protocol/slot.h"
 
 enum {
@@ -30,32 +31,15 @@ static bool is_copied(const struct redis_item *item) {
 /* The key's name in the project. */
 static struct slice name_of(struct migration *migration, const struct redis_item *item) {
     struct slice key = item->entry.key;
-    if (migration->keyv_converter.kind != KEYV_NONE) {
-        keyv_from_redis(&migration->keyv_converter, &key);
-        keyv_convert_name(&migration->keyv_converter, &key);
-    }
+    (void)keyv_name_from_redis(&migration->keyv_converter, &key);
     return key;
 }
 
-/* Returns what the project gets for an item. The conversion may change the item's kind. */
 static struct entry convert_item(struct migration *migration, struct redis_item *item) {
-    struct entry entry = item->entry;
-    if (item->kind == REDIS_STRING && migration->keyv_converter.kind != KEYV_NONE) {
-        /* The TTL comes from Redis, not from Keyv's wrapper. */
-        keyv_from_redis(&migration->keyv_converter, &entry.key);
-        enum keyv_result result = keyv_convert(&migration->keyv_converter, &entry, 0);
-        if (result == KEYV_EXPIRED) {
-            item->kind = REDIS_MISSING;
-        } else if (result == KEYV_BAD) {
-            item->kind = REDIS_NOT_KEYV;
-        }
-    }
-    if (item->kind != REDIS_STRING) {
-        entry.key = name_of(migration, item);
-    } else if (slice_has_prefix(entry.value, "HYLL")) {
+    const struct entry entry = redis_keyv_convert(&migration->keyv_converter, item);
+    if (item->kind == REDIS_STRING && slice_has_prefix(entry.value, "HYLL")) {
         add_example(&migration->hyperloglogs, entry.key);
     }
-    entry.ttl_ms = redis_item_ttl_ms(item);
     return entry;
 }
 
@@ -146,10 +130,22 @@ static int check_result(struct migration *migration, struct runner_result result
                           (int)result.text.size, (const char *)result.text.data);
 }
 
+/* Returns true if the item has ended a conflict that the scan had counted as a skipped key. */
+static bool update_conflicts(struct migration *migration, const struct redis_item *item) {
+    if (item->kind == REDIS_CONFLICT) {
+        migration->n_scanned_conflicts += migration->phase == PHASE_SCAN;
+        return false;
+    }
+    bool has_ended = skipped_keys_end_conflict(&migration->skipped_keys, item->entry.key) &&
+                     migration->n_scanned_conflicts > 0;
+    migration->n_scanned_conflicts -= has_ended;
+    return has_ended;
+}
+
 /* Every key of the source passes through here once its outcome is known. */
 static void count_item(struct migration *migration, const struct redis_item *item) {
     struct import_tally *tally = &migration->tally;
-    bool is_scanned = migration->phase == PHASE_SCAN;
+    bool is_scanned = update_conflicts(migration, item) || migration->phase == PHASE_SCAN;
     if (item->kind == REDIS_EXCLUDED) {
         tally->n_excluded += is_scanned;
         return;
@@ -503,27 +499,11 @@ int copy_items(struct migration *migration, struct redis_item *items, size_t cou
     return code == EXIT_OK ? migration_check_key_count(migration, migration->copied.count) : code;
 }
 
-/* Whether the key belongs to the Keyv namespace that is being imported. */
-static bool is_wanted(struct migration *migration, struct slice key) {
-    if (migration->keyv_converter.kind == KEYV_NONE) {
-        return true;
-    }
-    keyv_from_redis(&migration->keyv_converter, &key);
-    return keyv_convert_name(&migration->keyv_converter, &key);
-}
-
-/* Older releases of @keyv/redis keep a set of each namespace's keys, which holds no data. */
-static bool is_keyv_index(const struct migration *migration, const struct redis_item *item) {
-    static const char prefix[] = "namespace:";
-    struct slice key = item->entry.key;
-    return migration->keyv_converter.kind != KEYV_NONE && item->kind == REDIS_SET &&
-           key.size >= sizeof prefix && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
-}
-
 static size_t keep_wanted(struct migration *migration, struct redis_item *items, size_t count) {
     size_t n = 0;
     for (size_t i = 0; i < count; i++) {
-        if (is_wanted(migration, items[i].entry.key)) {
+        struct slice name = items[i].entry.key;
+        if (keyv_name_from_redis(&migration->keyv_converter, &name)) {
             items[n++] = items[i];
         } else {
             items[i].kind = REDIS_EXCLUDED;
@@ -533,13 +513,39 @@ static size_t keep_wanted(struct migration *migration, struct redis_item *items,
     return n;
 }
 
+/* Explains the first conflict at once, so that the user can resolve it before the cutover. */
+static void explain_conflict(struct migration *migration, const struct keyv_lookup *lookup,
+                             const struct redis_item *item) {
+    char labels[3][ENTRIES_LABEL_SIZE];
+    struct key_set keys = {0};
+    struct buffer name = {0};
+    struct slice other;
+    buffer_assign(&name, name_of(migration, item));
+    keyv_list_redis_keys(&migration->keyv_converter, buffer_slice(&name), &keys);
+    for (size_t at = 0; !migration->has_explained_conflict && key_set_next(&keys, &at, &other);) {
+        if (key_set_has(&lookup->keys, other) && !slice_equal(other, item->entry.key)) {
+            cli_note(migration->cli,
+                     "conflict: %s and %s both become %s, so neither is copied. Delete the keys "
+                     "that your application no longer reads, or select the others with --match",
+                     entries_label(item->entry.key, labels[0]), entries_label(other, labels[1]),
+                     entries_label(buffer_slice(&name), labels[2]));
+            migration->has_explained_conflict = true;
+        }
+    }
+    key_set_free(&keys);
+    buffer_free(&name);
+}
+
 /* Completes the kind of a measured item. */
-static int classify(struct migration *migration, struct redis_item *item) {
-    item->has_copy = copy_exists(migration, item);
-    if (name_of(migration, item).size == 0) {
-        item->kind = REDIS_BAD_KEY;
-    } else if (is_keyv_index(migration, item)) {
-        item->kind = REDIS_EXCLUDED;
+static int classify(struct migration *migration, const struct keyv_lookup *lookup,
+                    struct redis_item *item) {
+    bool owns_name = keyv_lookup_classify(lookup, &migration->keyv_converter, item);
+    item->has_copy = owns_name && copy_exists(migration, item);
+    if (item->kind == REDIS_CONFLICT && !migration->has_explained_conflict) {
+        explain_conflict(migration, lookup, item);
+    }
+    if (!owns_name && item->kind == REDIS_MISSING && migration->expects_quiet) {
+        add_example(&migration->late_keys, item->entry.key);
     }
     item->is_refused = redis_item_is_collection(item) && !migration_has_collections(migration);
     if (!item->is_refused) {
@@ -549,16 +555,23 @@ static int classify(struct migration *migration, struct redis_item *item) {
     return abandon_item(migration, item);
 }
 
-static int copy_batch(struct migration *migration, struct redis_item *items, size_t count) {
+static int copy_batch(struct migration *migration, struct redis_item *items, size_t count,
+                      struct keyv_lookup *lookup) {
     struct redis_source *source = &migration->node->source;
+    struct keyv_converter *converter = &migration->keyv_converter;
     struct error error = {0};
     size_t n = 0;
     count = keep_wanted(migration, items, count);
-    int code = redis_source_measure(source, items, count, &error) == ERROR_NONE
-                   ? EXIT_OK
-                   : migration_fail(migration, &error);
+    if (converter->kind != KEYV_NONE) {
+        keyv_lookup_add_items(lookup, converter, items, count);
+    }
+    if (keyv_lookup_run(lookup, converter, &migration->nodes, &error) != ERROR_NONE ||
+        redis_source_measure(source, items, count, &error) != ERROR_NONE) {
+        return migration_fail(migration, &error);
+    }
+    int code = EXIT_OK;
     for (size_t i = 0; i < count && code == EXIT_OK; i++) {
-        code = classify(migration, &items[i]);
+        code = classify(migration, lookup, &items[i]);
         if (!items[i].is_refused) {
             items[n++] = items[i];
         }
@@ -570,13 +583,48 @@ static int copy_batch(struct migration *migration, struct redis_item *items, siz
     return code == EXIT_OK ? copy_items(migration, items, n) : code;
 }
 
-int copy_keys(struct migration *migration, const struct key_set *names) {
+static int copy_batches(struct migration *migration, const struct key_set *keys,
+                        bool copies_rivals);
+
+/* Copies the keys that a lookup has found beside `keys`, each from its own node. */
+static int copy_rivals(struct migration *migration, const struct key_set *keys,
+                       const struct keyv_lookup *lookup) {
+    struct redis_node *current = migration->node;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < migration->nodes.count && code == EXIT_OK; i++) {
+        struct key_set rivals = {0};
+        struct slice key;
+        migration->node = &migration->nodes.all[i];
+        for (size_t at = 0; key_set_next(&lookup->keys, &at, &key);) {
+            if (!key_set_has(keys, key) &&
+                redis_nodes_owner(&migration->nodes, slot_of_key(key)) == migration->node) {
+                key_set_add(&rivals, key);
+            }
+        }
+        code = rivals.count > 0 ? copy_batches(migration, &rivals, false) : EXIT_OK;
+        key_set_free(&rivals);
+    }
+    migration->node = current;
+    return code;
+}
+
+static int copy_batches(struct migration *migration, const struct key_set *keys,
+                        bool copies_rivals) {
     struct redis_item *items = mem_zalloc(SOURCE_BATCH_KEYS, sizeof *items);
     int code = EXIT_OK;
     for (size_t at = 0, count;
-         code == EXIT_OK && (count = redis_items_take(items, names, &at)) > 0;) {
-        code = copy_batch(migration, items, count);
+         code == EXIT_OK && (count = redis_items_take(items, keys, &at)) > 0;) {
+        struct keyv_lookup lookup = {0};
+        code = copy_batch(migration, items, count, &lookup);
+        code = code == EXIT_OK && copies_rivals ? copy_rivals(migration, keys, &lookup) : code;
+        keyv_lookup_free(&lookup);
     }
     mem_free(items);
     return code;
+}
+
+/* A change of one key can start or end a conflict for another key of the same name, which the
+ * source does not report. The first scan reaches every key by itself. */
+int copy_keys(struct migration *migration, const struct key_set *names) {
+    return copy_batches(migration, names, migration->phase != PHASE_SCAN);
 }

@@ -5,6 +5,7 @@
 #include "base/plural.h"
 #include "client/cli/migration/copy.h"
 #include "client/cli/migration/groups.h"
+#include "client/cli/migration/replica.h"
 #include "client/cli/migration/scan.h"
 #include "client/cli/redis/redis_info.h"
 #include "client/cli/transfer/import_eviction.h"
@@ -18,35 +19,13 @@ struct round {
     uint64_t elapsed_ms;
 };
 
-/* Fails if the source may have changed without naming the keys. */
-static int check_feed(struct migration *migration) {
-    struct redis_source *source = &migration->node->source;
-    uint64_t before = migration->node->n_flushes;
-    migration->node->n_flushes = redis_source_count_flushes(source);
-    if (source->was_flushed || migration->node->n_flushes > before) {
-        return cli_fail(migration->cli, EXIT_UNREACHABLE,
-                        "%s: FLUSHALL, FLUSHDB or SWAPDB ran during the import, so the changed "
-                        "keys are unknown",
-                        migration->node->url.label);
-    }
-    if (source->uses_notifications && migration->notifications.mode != NOTIFICATIONS_ASSUME &&
-        !redis_source_notifies(source)) {
-        return cli_fail(migration->cli, EXIT_UNREACHABLE,
-                        "%s no longer sends keyspace notifications", migration->node->url.label);
-    }
-    return EXIT_OK;
-}
-
 /* Moves the names that the current node has reported into its element of `sets`. */
 static int take_changes(struct migration *migration, void *sets) {
     struct redis_source *source = &migration->node->source;
-    struct error error = {0};
-    if (redis_source_sync(source, &error) != ERROR_NONE) {
-        return migration_fail(migration, &error);
-    }
+    int code = migration_sync_feed(migration, NULL);
     ((struct key_set *)sets)[migration->node - migration->nodes.all] = source->changed;
     source->changed = (struct key_set){0};
-    return check_feed(migration);
+    return code;
 }
 
 static int copy_names(struct migration *migration, void *names) {
@@ -109,7 +88,9 @@ static int print_status(struct migration *migration, uint64_t round_ms, uint64_t
     uint64_t work_ms = round_ms + groups_ms, quiet_ms = (uint64_t)migration->quiet_ms;
     *next_ms = clock_monotonic_ms() + STATUS_MS + 10 * groups_ms;
     code = code == EXIT_OK ? migration_count_evictions(migration) : code;
+    code = code == EXIT_OK ? replica_read_links(migration) : code;
     if (code == EXIT_OK) {
+        replica_warn(migration);
         size_t n_waiting = 0;
         REDIS_NODES_EACH(node, &migration->nodes) {
             n_waiting += node->source.changed.count;
@@ -154,19 +135,22 @@ static int follow_until_signal(struct migration *migration, struct round round) 
 /* --- the cutover ------------------------------------------------------------------------------ */
 
 /* Copies the remaining changes while the quiet period runs, and then those made during it. */
-static int try_cutover(struct migration *migration) {
+static int try_cutover(struct migration *migration, uint64_t until_ms) {
     uint64_t began_ms = clock_monotonic_ms();
     struct round round;
     key_set_free(&migration->late_keys);
     key_set_free(&migration->late_clients);
     int code = run_round(migration, &round);
     code = code == EXIT_OK ? groups_copy(migration, true) : code;
+    /* Any write that advances a replica from here on is found by the last round. */
+    code = code == EXIT_OK ? replica_read_links(migration) : code;
     if (code == EXIT_OK) {
         cli_note(migration->cli, "checking that %s receives no more writes",
                  migration->selection.url.label);
     }
     code =
         code == EXIT_OK ? listen_until(migration, began_ms + (uint64_t)migration->quiet_ms) : code;
+    code = code == EXIT_OK ? replica_await_primaries(migration, until_ms) : code;
     migration->expects_quiet = true;
     code = code == EXIT_OK ? groups_copy(migration, false) : code;
     code = code == EXIT_OK ? run_round(migration, &round) : code;
@@ -190,11 +174,11 @@ void follow_report_writers(struct migration *migration, bool in_json) {
 static int cut_over(struct migration *migration) {
     uint64_t until_ms = clock_monotonic_ms() + (uint64_t)migration->within_ms;
     migration->phase = PHASE_CUTOVER;
-    int code = try_cutover(migration);
+    int code = try_cutover(migration, until_ms);
     while (code == EXIT_OK && migration->late_keys.count > 0 && clock_monotonic_ms() < until_ms) {
         follow_report_writers(migration, false);
         cli_note(migration->cli, "waiting for these writes to stop; press Ctrl-C again to give up");
-        code = try_cutover(migration);
+        code = try_cutover(migration, until_ms);
     }
     return code;
 }

@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "base/json.h"
-#include "base/number.h"
 #include "base/plural.h"
 #include "client/cli/dump/dump_server.h"
 #include "client/cli/migration/connect.h"
@@ -14,12 +13,12 @@
 #include "client/cli/migration/source_options.h"
 #include "client/cli/transfer/import_eviction.h"
 
-enum {
-    QUIET_MS = 2000,
-    RECONNECT_MS = 5 * 60 * 1000,
-    INTERACTIVE_WITHIN_MS = 60 * 60 * 1000,
-    KEYS_MAX = 100 * 1000 * 1000 /* Their hashes fill a table of 1 GiB. */
-};
+enum { QUIET_MS = 2000, RECONNECT_MS = 5 * 60 * 1000, INTERACTIVE_WITHIN_MS = 60 * 60 * 1000 };
+
+static bool is_refused_as_stale(const struct migration *migration) {
+    const struct import_tally tally = migration_tally(migration);
+    return import_tally_check(&tally, migration->mode.consent) == OBJECTION_STALE;
+}
 
 /* --- starting --------------------------------------------------------------------------------- */
 
@@ -41,6 +40,9 @@ static int begin_replacement(struct migration *migration) {
     struct cli *cli = migration->cli;
     enum staging staging = STAGING_UNAVAILABLE;
     char scope[32] = "";
+    if (is_refused_as_stale(migration)) { /* The check before the commit would come much later. */
+        return scan_check_replacement(migration);
+    }
     if (!migration->selection.has_all_databases) {
         snprintf(scope, sizeof scope, "database %u of ", cli->database);
     }
@@ -124,32 +126,31 @@ static int copy(struct migration *migration) {
 /* --- the report ------------------------------------------------------------------------------- */
 
 static void announce_success(const struct migration *migration) {
-    const char *scope = "all keys of", *doubt = "";
-    bool is_assumed = false;
-    REDIS_NODES_EACH(node, &migration->nodes) {
-        is_assumed |= node->source.uses_notifications &&
-                      migration->notifications.mode == NOTIFICATIONS_ASSUME;
-    }
+    const struct import_tally tally = migration_tally(migration);
+    const char *doubt = migration_doubt(migration);
+    const char *scope = import_tally_has_all_keys(&tally) ? "all keys of" : "the keys of";
     if (migration->has_unknown_databases) {
         scope = "the keys in the visible databases of";
     } else if (migration->nodes.is_cluster && migration->selection.is_single_node) {
         scope = "only the keys of the primary";
     }
-    if (migration->is_untracked && !migration->is_dump) {
-        doubt = ", but changes made during the import may be missing";
-    } else if (is_assumed) {
-        doubt = " if its notifications were complete; check with invoke-kv compare";
-    }
-    cli_note(migration->cli, "%s %s are copied%s%s", scope, migration->selection.url.label,
-             migration->tally.n_excluded > 0 ? " (except those excluded on request)" : "", doubt);
+    cli_note(migration->cli, "%s %s are copied%s%s%s", scope, migration->selection.url.label,
+             tally.n_excluded > 0 ? " (except those excluded on request)" : "",
+             doubt != NULL ? ", but " : "", doubt != NULL ? doubt : "");
 }
 
 static int conclude(const struct migration *migration) {
     const struct cli *cli = migration->cli;
     const char *label = migration->selection.url.label;
-    uint64_t left = migration_tally(migration).n_skipped;
+    const struct import_tally tally = migration_tally(migration);
     bool is_exact = migration->late_keys.count == 0;
     int code = import_eviction_report(cli, &migration->evictions, migration->mode.is_dry);
+    if (is_refused_as_stale(migration)) {
+        return cli_fail(cli, EXIT_NEGATIVE_RESULT,
+                        "%s " SOURCE_IS_STALE ", so do not switch. Restore its link or import from "
+                        "the primary. If the primary is lost, pass --allow-stale",
+                        label);
+    }
     if (!is_exact && migration->follows) {
         return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                         "%s is still receiving writes, so do not switch. Stop its writers, and %s",
@@ -161,13 +162,15 @@ static int conclude(const struct migration *migration) {
                  "collection that is being written may be inconsistent",
                  label);
     }
-    if (left > 0) {
+    if (tally.n_skipped > 0) {
+        char others[96] = "";
+        if (!migration->mode.is_dry && is_exact && code == EXIT_OK) {
+            snprintf(others, sizeof others, "; %s others are copied%s",
+                     tally.source == SOURCE_COMPLETE ? "all" : "the",
+                     migration->mode.replaces ? ", and have replaced the project's keys" : "");
+        }
         return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%s of %s cannot be imported%s",
-                        COUNTED(left, "key"), label,
-                        migration->mode.is_dry || !is_exact || code != EXIT_OK ? ""
-                        : migration->mode.replaces
-                            ? "; all others are copied, and have replaced the project's keys"
-                            : "; all others are copied");
+                        COUNTED(tally.n_skipped, "key"), label, others);
     }
     if (!migration->mode.is_dry && is_exact && code == EXIT_OK) {
         announce_success(migration);
@@ -232,12 +235,6 @@ static int choose_notifications(struct migration *migration, const char *text) {
 
 static int read_options(struct migration *migration, const struct arguments *arguments) {
     struct cli *cli = migration->cli;
-    const char *keys_max = argument_option(arguments, "max-keys");
-    if (keys_max != NULL &&
-        !number_parse_range(slice_of(keys_max), 1, INT64_MAX, &migration->keys_max)) {
-        return cli_fail(cli, EXIT_USAGE, "--max-keys must be a positive number, not '%s'",
-                        keys_max);
-    }
     migration->follows =
         !migration->is_untracked && argument_option(arguments, "until-caught-up") == NULL;
     migration->within_ms =
@@ -245,6 +242,7 @@ static int read_options(struct migration *migration, const struct arguments *arg
     int code = keyv_choose(&migration->keyv_converter, cli, arguments);
     migration->selection.has_all_databases =
         !cli->has_database && migration->keyv_converter.kind == KEYV_NONE;
+    code = code == EXIT_OK ? import_choose_keys_max(cli, arguments, &migration->keys_max) : code;
     code = code == EXIT_OK ? argument_within(cli, arguments, &migration->within_ms) : code;
     code = code == EXIT_OK ? argument_duration(cli, arguments, "quiet-period", &migration->quiet_ms)
                            : code;
@@ -269,7 +267,6 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
                                   .is_dump = is_dump,
                                   .is_untracked = is_dump,
                                   .notifications.is_dry = mode->is_dry,
-                                  .keys_max = KEYS_MAX,
                                   .quiet_ms = QUIET_MS,
                                   .reconnect_ms = RECONNECT_MS};
     cli_runner_init(&migration.runner, cli, false);
@@ -283,6 +280,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     if (code == EXIT_OK && is_dump) {
         const char *path = mode->unpacked_path != NULL ? mode->unpacked_path : source;
         code = dump_server_start(&server, cli, source, path, &migration.selection.url);
+        migration.is_aof = server.is_aof;
         code = code == EXIT_OK ? source_choose_dump_database(&migration.selection, cli) : code;
     }
     code = code == EXIT_OK ? connect_source(&migration) : code;

@@ -25,8 +25,69 @@ int migration_check_key_count(const struct migration *migration, uint64_t count)
                           migration->selection.url.label, COUNTED(migration->keys_max, "key"));
 }
 
+int migration_sync_feed(struct migration *migration, void *unused) {
+    struct redis_source *source = &migration->node->source;
+    struct error error = {0};
+    (void)unused;
+    if (redis_source_sync(source, &error) != ERROR_NONE) {
+        return migration_fail(migration, &error);
+    }
+    uint64_t before = migration->node->n_flushes;
+    migration->node->n_flushes = redis_source_count_flushes(source);
+    if (source->was_flushed || migration->node->n_flushes > before) {
+        return cli_fail(migration->cli, EXIT_UNREACHABLE,
+                        "%s: FLUSHALL, FLUSHDB or SWAPDB ran during the import, so the changed "
+                        "keys are unknown",
+                        migration->node->url.label);
+    }
+    if (source->uses_notifications && migration->notifications.mode != NOTIFICATIONS_ASSUME &&
+        !redis_source_notifies(source)) {
+        return cli_fail(migration->cli, EXIT_UNREACHABLE,
+                        "%s no longer sends keyspace notifications", migration->node->url.label);
+    }
+    return EXIT_OK;
+}
+
+static const char *doubt_about_node(const struct migration *migration,
+                                    const struct redis_node *node) {
+    if (node->link.state == LINK_DOWN) {
+        return "it " SOURCE_IS_STALE;
+    }
+    if (node->link.state == LINK_UNKNOWN) {
+        return "it may be a replica that lacks recent writes; permit INFO to find out";
+    }
+    if (!node->source.uses_notifications) {
+        return NULL;
+    }
+    if (migration->notifications.mode == NOTIFICATIONS_ASSUME) {
+        return "its notifications may have been incomplete; check with invoke-kv compare";
+    }
+    return node->link.state == LINK_UP ? "a replica sends no notifications when it resynchronizes; "
+                                         "check with invoke-kv compare"
+                                       : NULL;
+}
+
+const char *migration_doubt(const struct migration *migration) {
+    if (migration->is_dump) {
+        return migration->is_aof ? "an append-only file has no end marker, so it may be truncated"
+                                 : NULL;
+    }
+    const char *doubt = NULL;
+    REDIS_NODES_EACH(node, &migration->nodes) {
+        doubt = doubt != NULL ? doubt : doubt_about_node(migration, node);
+    }
+    return doubt == NULL && migration->is_untracked
+               ? "changes made during the import may be missing"
+               : doubt;
+}
+
 struct import_tally migration_tally(const struct migration *migration) {
     struct import_tally tally = migration->tally;
+    bool is_partial = migration->has_unknown_databases ||
+                      (migration->nodes.is_cluster && migration->selection.is_single_node);
+    tally.source = redis_nodes_find_stale(&migration->nodes) != NULL  ? SOURCE_STALE
+                   : is_partial || migration_doubt(migration) != NULL ? SOURCE_UNVERIFIED
+                                                                      : SOURCE_COMPLETE;
     tally.n_skipped =
         skipped_keys_count(&migration->skipped_keys) + migration->n_in_other_databases;
     return tally;

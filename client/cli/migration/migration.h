@@ -26,6 +26,7 @@ struct migration {
     struct import_mode mode;
     struct redis_selection selection;
     bool is_dump;
+    bool is_aof;
     struct keyv_converter keyv_converter;
     struct notifications notifications;
     uint64_t keys_max; /* limits `copied` */
@@ -67,6 +68,8 @@ struct migration {
         uint64_t largest_key_bytes;
     } sizes[LIMIT_DATABASES][2]; /* for a dry run, by target database and by having a TTL */
     struct skipped_keys skipped_keys;
+    uint64_t n_scanned_conflicts; /* skipped keys that return to `tally` if their conflict ends */
+    bool has_explained_conflict;
     struct key_set hyperloglogs; /* the first few, like `late_keys` */
     struct key_set late_keys;
     struct key_set late_clients;
@@ -103,6 +106,11 @@ int migration_each_database(struct migration *migration,
 int migration_check_nodes(struct migration *migration);
 /* Fails if the import may not track this many keys. */
 int migration_check_key_count(const struct migration *migration, uint64_t count);
+/* Receives the current node's changes up to now. Fails if it may have changed without naming the
+ * keys. It can be passed to migration_each_node(). */
+int migration_sync_feed(struct migration *migration, void *unused);
+/* Returns why the keys that were read may be incomplete or outdated, or NULL. */
+const char *migration_doubt(const struct migration *migration);
 struct import_tally migration_tally(const struct migration *migration);
 /* Collects the names of changed keys, and waits up to `wait_ms` for the first one. */
 int migration_listen(struct migration *migration, int wait_ms);

@@ -3,6 +3,8 @@
 #include "client/cli/keys/walk.h"
 #include "client/cli/migration/copy.h"
 #include "client/cli/migration/findings.h"
+#include "client/cli/migration/replica.h"
+#include "client/cli/migration/source_options.h"
 #include "client/cli/redis/redis_info.h"
 
 static int count_keys(struct migration *migration, void *unused) {
@@ -136,6 +138,12 @@ int scan_check_replacement(const struct migration *migration) {
     if (objection == OBJECTION_NONE) {
         return EXIT_OK;
     }
+    if (objection == OBJECTION_STALE) {
+        return cli_fail(migration->cli, EXIT_REFUSED,
+                        "%s " SOURCE_IS_STALE ". Nothing was changed. Import from the primary, or "
+                        "pass --allow-stale if the primary is lost",
+                        migration->selection.url.label);
+    }
     if (!migration->mode.is_dry) {
         findings_report_skipped(migration);
     }
@@ -149,7 +157,11 @@ int scan_check_replacement(const struct migration *migration) {
 
 static int commit_replacement(struct migration *migration) {
     struct slice refusal = {0};
-    int code = scan_check_replacement(migration);
+    /* A flush during the scan, as when a replica resynchronizes, has cut the scan short. */
+    int code = migration_is_tracking(migration)
+                   ? migration_each_node(migration, migration_sync_feed, NULL)
+                   : EXIT_OK;
+    code = code == EXIT_OK ? scan_check_replacement(migration) : code;
     /* Evictions before the commit cannot affect the staged keys. */
     code = code == EXIT_OK ? migration_read_space(migration, &migration->space) : code;
     code = code == EXIT_OK
@@ -175,9 +187,11 @@ int scan_copy_all(struct migration *migration) {
     if (migration->phase == PHASE_SCAN) {
         migration->state = (struct progress_state){.total = migration->n_source_keys};
         migration->tally = (struct import_tally){0};
+        migration->n_scanned_conflicts = 0;
     }
     code = code == EXIT_OK ? migration_each_node(migration, copy_node, NULL) : code;
     code = code == EXIT_OK ? migration_check_nodes(migration) : code;
+    code = code == EXIT_OK ? replica_read_links(migration) : code;
     code = code == EXIT_OK && is_repeated ? migration_each_database(migration, prune_database, NULL)
                                           : code;
     if (code == EXIT_OK && is_repeated) {

@@ -18,13 +18,37 @@ static const struct {
     [REDIS_OTHER] = {"other", "module values"},
     [REDIS_BAD_KEY] = {"key", "keys that are empty or over 64 KiB"},
     [REDIS_BAD_VALUE] = {"value", "values larger than max_value, or members over 1 MiB"},
-    [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"}};
+    [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"},
+    [REDIS_CONFLICT] = {"conflict", "keys in conflict, which would get the same name"}};
+
+/* A set cannot remove a key, so each key in conflict has a byte that is set when the conflict ends.
+ */
+static bool is_listed(const struct key_set *keys, struct slice key) {
+    return key_set_has(keys, key) && (keys->value_size == 0 || *key_set_value(keys, key) == 0);
+}
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key) {
     struct key_set *keys = &skipped_keys->keys[kind];
-    skipped_keys->counts[kind] += key_set_memory(keys) < SKIPPED_KEYS_MEMORY
-                                      ? key_set_add(keys, key)
-                                      : !key_set_has(keys, key);
+    keys->value_size = kind == REDIS_CONFLICT;
+    skipped_keys->counts[kind] += !is_listed(keys, key);
+    if (key_set_memory(keys) < SKIPPED_KEYS_MEMORY) {
+        key_set_add(keys, key);
+    }
+    if (kind == REDIS_CONFLICT && key_set_has(keys, key)) {
+        *key_set_value(keys, key) = 0;
+    }
+}
+
+bool skipped_keys_end_conflict(struct skipped_keys *skipped_keys, struct slice key) {
+    struct key_set *keys = &skipped_keys->keys[REDIS_CONFLICT];
+    if (keys->count == 0 || !is_listed(keys, key)) {
+        return false;
+    }
+    *key_set_value(keys, key) = 1;
+    if (--skipped_keys->counts[REDIS_CONFLICT] == 0) {
+        key_set_free(keys);
+    }
+    return true;
 }
 
 uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {
@@ -39,12 +63,15 @@ uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {
 static void put_names(const struct key_set *keys, size_t count, size_t size, struct buffer *out) {
     size_t at = 0;
     struct slice key;
-    for (size_t i = 0; i < count && key_set_next(keys, &at, &key); i++) {
+    for (size_t i = 0; i < count && key_set_next(keys, &at, &key);) {
+        if (!is_listed(keys, key)) {
+            continue;
+        }
         struct slice cut = slice_make(key.data, key.size < size ? key.size : size);
         while (cut.size < key.size && cut.size > 0 && (key.data[cut.size] & 0xC0) == 0x80) {
             cut.size--; /* do not split a UTF-8 character */
         }
-        buffer_put_text(out, i > 0 ? ", " : "");
+        buffer_put_text(out, i++ > 0 ? ", " : "");
         json_append_string(out, utf8_is_valid(cut) ? cut : slice_of("(not UTF-8)"));
     }
 }
@@ -75,7 +102,8 @@ void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cl
             cli_note(cli, "skipped: %s (%s): %.*s%s", reasons[i].label,
 
                      units_format_count(skipped_keys->counts[i], count), (int)names.size,
-                     (const char *)names.data, keys->count > NAMES_SHOWN ? ", ..." : "");
+                     (const char *)names.data,
+                     skipped_keys->counts[i] > NAMES_SHOWN ? ", ..." : "");
         }
         buffer_free(&names);
     }

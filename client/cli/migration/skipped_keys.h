@@ -12,6 +12,8 @@ struct skipped_keys {
 };
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);
+/* Removes a key that is no longer in conflict. Returns false if it was not listed as such. */
+bool skipped_keys_end_conflict(struct skipped_keys *skipped_keys, struct slice key);
 uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys);
 /* Prints a note for each reason. */
 void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cli *cli);

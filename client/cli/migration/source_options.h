@@ -5,6 +5,9 @@
 #include "client/cli/commands.h"
 #include "client/cli/redis/redis_nodes.h"
 
+/* Follows the label of a source in messages. */
+#define SOURCE_IS_STALE "is a replica that is cut off from its primary, and may lack recent writes"
+
 /* `url` is NULL for a dump. The caller sets selection->has_all_databases, which is cleared if the
  * user names a database of the source. */
 int source_options_read(struct redis_selection *selection, const struct cli *cli,

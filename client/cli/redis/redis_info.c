@@ -56,25 +56,42 @@ uint64_t redis_info_keys(const struct buffer *info, unsigned database) {
     return redis_info_sum(info, label);
 }
 
-bool redis_source_is_replica(struct redis_source *source) {
+/* No ACL can deny HELLO, so it answers for a server that refuses INFO. */
+static bool hello_has(struct redis_source *source, const char *field, const char *value) {
+    redisReply *hello = NULL;
+    bool has_value = redis_client_call(&source->data, "HELLO 2", &hello, NULL) == ERROR_NONE &&
+                     slice_equal(redis_text(pager_field(hello, field)), slice_of(value));
+    freeReplyObject(hello);
+    return has_value;
+}
+
+enum error_code redis_source_read_link(struct redis_source *source, struct redis_link *link,
+                                       struct error *error) {
     struct buffer info = redis_info(source, "replication");
-    bool is_replica = slice_equal(redis_info_field(&info, "role"), slice_of("slave"));
+    struct slice status = redis_info_field(&info, "master_link_status");
+    struct slice role = redis_info_field(&info, "role");
+    *link = (struct redis_link){.state = LINK_UNKNOWN};
+    if (status.size > 0 && !slice_equal(status, slice_of("up"))) {
+        link->state = LINK_DOWN;
+    } else if (status.size > 0 && number_parse_range(redis_info_field(&info, "slave_repl_offset"),
+                                                     0, INT64_MAX, &link->offset)) {
+        link->state = LINK_UP;
+    } else if (role.size > 0 ? slice_equal(role, slice_of("master"))
+                             : !source->data.is_lost && hello_has(source, "role", "master")) {
+        link->state = LINK_NONE;
+    }
     buffer_free(&info);
-    return is_replica;
+    return source->data.is_lost ? error_set(error, ERROR_IO, "the connection was lost")
+                                : ERROR_NONE;
 }
 
 /* The field cluster_enabled would also match invoke-kv, where every node serves all keys. */
 bool redis_source_is_cluster_node(struct redis_source *source) {
     const struct slice cluster = slice_of("cluster");
     struct buffer info = redis_info(source, "server");
-    redisReply *hello = NULL;
     bool is_node = slice_equal(redis_info_field(&info, "redis_mode"), cluster) ||
-                   slice_equal(redis_info_field(&info, "server_mode"), cluster);
-    /* No ACL can deny HELLO. */
-    if (info.size == 0 && redis_client_call(&source->data, "HELLO 2", &hello, NULL) == ERROR_NONE) {
-        is_node = slice_equal(redis_text(pager_field(hello, "mode")), cluster);
-    }
-    freeReplyObject(hello);
+                   slice_equal(redis_info_field(&info, "server_mode"), cluster) ||
+                   (info.size == 0 && hello_has(source, "mode", "cluster"));
     buffer_free(&info);
     return is_node;
 }

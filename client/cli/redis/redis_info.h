@@ -14,7 +14,20 @@ uint64_t redis_info_sum(const struct buffer *info, const char *label);
 /* Returns the number of keys in one database from the keyspace section. */
 uint64_t redis_info_keys(const struct buffer *info, unsigned database);
 
-bool redis_source_is_replica(struct redis_source *source);
+/* A server's replication link to its primary. */
+struct redis_link {
+    enum {
+        LINK_UNKNOWN, /* the server may be a replica, and does not report its link */
+        LINK_NONE,    /* it is a primary */
+        LINK_UP,
+        LINK_DOWN
+    } state;
+    uint64_t offset; /* in the replication stream, which includes the primary's periodic pings */
+};
+
+/* Fails only if the connection is lost. */
+enum error_code redis_source_read_link(struct redis_source *source, struct redis_link *link,
+                                       struct error *error);
 bool redis_source_is_cluster_node(struct redis_source *source);
 /* Counts the commands that have changed whole databases, which name no keys. */
 uint64_t redis_source_count_flushes(struct redis_source *source);

@@ -5,7 +5,6 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#include "client/cli/redis/redis_info.h"
 #include "client/cli/redis/redis_pager.h"
 
 enum { REDIS_SLOTS = 16384, PRIMARIES_MAX = 1000 };
@@ -116,6 +115,25 @@ enum error_code redis_nodes_check(struct redis_nodes *nodes, struct error *error
         code = check_node(&nodes->all[i].source.data, nodes->layout, error);
     }
     return code;
+}
+
+/* --- replicas --------------------------------------------------------------------------------- */
+
+enum error_code redis_nodes_read_links(struct redis_nodes *nodes, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < nodes->count && code == ERROR_NONE; i++) {
+        code = redis_source_read_link(&nodes->all[i].source, &nodes->all[i].link, error);
+    }
+    return code;
+}
+
+const struct redis_node *redis_nodes_find_stale(const struct redis_nodes *nodes) {
+    REDIS_NODES_EACH(node, nodes) {
+        if (node->link.state == LINK_DOWN) {
+            return node;
+        }
+    }
+    return NULL;
 }
 
 /* --- open and close --------------------------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* The servers that hold the keys of a source: one server, or all primaries of a Redis Cluster. */
 #pragma once
 
-#include "client/cli/redis/redis_source.h"
+#include "client/cli/redis/redis_info.h"
 
 /* What the user has asked to read. */
 struct redis_selection {
@@ -21,6 +21,7 @@ struct redis_node {
     char run_id[64]; /* changes when the server restarts; empty if it is unknown */
     uint64_t n_keys; /* The import maintains these two. */
     uint64_t n_flushes;
+    struct redis_link link; /* as of the last redis_nodes_read_links() */
 };
 
 /* A zeroed struct is closed. */
@@ -42,6 +43,9 @@ enum error_code redis_nodes_open(struct redis_nodes *nodes, const struct redis_s
 void redis_nodes_close(struct redis_nodes *nodes);
 /* Fails if slots have changed their owner or are being moved, so that keys may have been missed. */
 enum error_code redis_nodes_check(struct redis_nodes *nodes, struct error *error);
+enum error_code redis_nodes_read_links(struct redis_nodes *nodes, struct error *error);
+/* Returns a replica whose link to its primary is down, or NULL. */
+const struct redis_node *redis_nodes_find_stale(const struct redis_nodes *nodes);
 /* Whether a failure has occurred that opening the nodes again may overcome. */
 bool redis_nodes_are_lost(const struct redis_nodes *nodes);
 

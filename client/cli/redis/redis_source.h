@@ -37,6 +37,7 @@ enum redis_kind {
     REDIS_BAD_KEY,   /* empty, or longer than LIMIT_KEY_SIZE */
     REDIS_BAD_VALUE, /* longer than a server takes */
     REDIS_NOT_KEYV,  /* a Keyv value was expected, but this is not one */
+    REDIS_CONFLICT,  /* another key has the same name in the project */
     REDIS_EXCLUDED,  /* not part of the Keyv data that the user has asked for */
     REDIS_KINDS
 };

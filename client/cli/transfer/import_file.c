@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/json.h"
+#include "base/number.h"
 #include "base/plural.h"
 #include "base/search.h"
 #include "client/cli/read_file.h"
@@ -15,6 +16,7 @@ enum {
      * queue then holds this many batches, so that each transaction still carries many keys. */
     QUEUE_BATCHES = 64,
     PROJECTS_MAX = 250000,
+    KEYS_MAX = 100 * 1000 * 1000, /* Their hashes take up to 1.5 GiB. */
     SEEN_KEYS_BYTES = 32 * 1024 * 1024
 };
 
@@ -79,6 +81,16 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
         return refuse_row(file, EXIT_LOCAL_ERROR, line,
                           "the value is not Keyv's JSON, or contains a Buffer or a BigInt; "
                           "--keyv projects stores it unchanged");
+    }
+    if (cause == IMPORT_CONFLICT) {
+        return refuse_row(file, EXIT_LOCAL_ERROR, line, "%.*s", (int)message.size,
+                          (const char *)message.data);
+    }
+    if (cause == IMPORT_TOO_MANY_KEYS) {
+        return cli_fail(file->cli, EXIT_REFUSED,
+                        "%s: line %" PRIu64
+                        ": the file has more than %s to check for conflicts; raise --max-keys",
+                        file->name, line, COUNTED(file->importer.origins.keys_max, "key"));
     }
     if (cause == IMPORT_QUOTA) {
         return refuse_row(file, EXIT_REFUSED, line, "project %s would exceed its quota of %s%s",
@@ -270,6 +282,15 @@ int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,
                           text);
 }
 
+int import_choose_keys_max(const struct cli *cli, const struct arguments *arguments,
+                           uint64_t *keys_max) {
+    const char *text = argument_option(arguments, "max-keys");
+    *keys_max = KEYS_MAX;
+    return text == NULL || number_parse_range(slice_of(text), 1, INT64_MAX, keys_max)
+               ? EXIT_OK
+               : cli_fail(cli, EXIT_USAGE, "--max-keys must be a positive number, not '%s'", text);
+}
+
 static ssize_t read_bytes(void *data, void *buffer, size_t size) {
     const struct import_file *file = data;
     return file_read(file->handle, buffer, size);
@@ -298,6 +319,9 @@ static int open_input(struct import_file *file, const struct arguments *argument
             encoding);
     }
     int code = keyv_choose(&file->importer.keyv_converter, file->cli, arguments);
+    if (code == EXIT_OK) {
+        code = import_choose_keys_max(file->cli, arguments, &file->importer.origins.keys_max);
+    }
     return code == EXIT_OK ? file_open(file->cli, path, &file->handle, &file->state.total) : code;
 }
 

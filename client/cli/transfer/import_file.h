@@ -67,6 +67,8 @@ void import_file_print_notes(const struct import_file *file);
 /* Adds the keys and columns that were left out to the JSON object in cli->out. */
 void import_file_put(const struct import_file *file, struct cli *cli);
 
-/* Parses --keyv. Returns 0, or EXIT_USAGE after printing the error. */
+/* These parse --max-keys and --keyv. They return 0, or EXIT_USAGE after printing the error. */
+int import_choose_keys_max(const struct cli *cli, const struct arguments *arguments,
+                           uint64_t *keys_max);
 int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,
                 const struct arguments *arguments);

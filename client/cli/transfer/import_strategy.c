@@ -124,6 +124,12 @@ static int check_quota(struct import_file *file) {
 }
 
 static int confirm(const struct import_file *file, uint64_t n_keys) {
+    if (importer_tally(&file->importer).source != SOURCE_COMPLETE) {
+        cli_note(file->cli,
+                 "warning: %s has no end marker, so it may be truncated; check that %s %s what "
+                 "you expect",
+                 file->name, COUNTED(n_keys, "key"), plural(n_keys, "is", "are"));
+    }
     return cli_confirm(file->cli, file->mode.is_confirmed || file->mode.is_dry,
                        "Replace all keys of %sproject %s with the %s in the file?",
                        file->cli->has_database ? "this database of " : "",

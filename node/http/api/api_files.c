@@ -11,9 +11,12 @@
 
 enum {
     SEEN_KEYS_BYTES = 1024 * 1024,
-    REFUSED_MAX = 1000, /* rows that a dry run lists */
-    SUMMARIZED_MAX = 3, /* those that its error message repeats */
-    ESCAPED_MAX = 6     /* the longest JSON escape of one byte */
+    /* The table that detects conflicts among these keys takes 12 MiB of the project's budget. */
+    CHECKED_KEYS_MAX = 800000,
+    UNRESERVED_TABLE_BYTES = 512 * 1024, /* that table's size for a file without converted keys */
+    REFUSED_MAX = 1000,                  /* rows that a dry run lists */
+    SUMMARIZED_MAX = 3,                  /* those that its error message repeats */
+    ESCAPED_MAX = 6                      /* the longest JSON escape of one byte */
 };
 
 /* Converts a handler's result to that of an engine callback. */
@@ -144,11 +147,14 @@ struct import {
     struct buffer summary; /* its error reply: a code, a space and the first few refusals */
 };
 
-/* The parser buffers a whole entry, so its buffer counts toward the budget for request bodies. */
+/* The parser's buffer, which holds a whole entry, and the table that detects conflicts count toward
+ * the budget for request bodies. */
 static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct import *import = data;
     struct http_connection *connection = import->exchange->connection;
-    uint64_t wanted = import->importer.entries.window.bytes.size;
+    size_t table_bytes = import->importer.origins.memory_bytes;
+    uint64_t wanted = import->importer.entries.window.bytes.size +
+                      (table_bytes > UNRESERVED_TABLE_BYTES ? table_bytes : 0);
     import->is_out_of_memory =
         wanted > connection->held && !http_reserve_memory(connection, wanted - connection->held);
     return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
@@ -248,10 +254,31 @@ static bool report_parse_error(struct import *import, uint64_t line, struct slic
            (import->importer.entries.window.resume != RESUME_NEVER || fail_dry_run(import, false));
 }
 
+static bool report_conflict(struct import *import, uint64_t line, struct slice error) {
+    char message[ERROR_MESSAGE_SIZE];
+    slice_to_text(error, message, sizeof message);
+    return import->importer.is_dry ? refuse_row(import, line, "ERR", message)
+                                   : fail_import(import, line, message);
+}
+
+static bool fail_key_count(struct import *import, uint64_t line) {
+    char message[128];
+    snprintf(message, sizeof message,
+             "the file has more than %d keys to check for conflicts; use invoke-kv import",
+             CHECKED_KEYS_MAX);
+    return report_conflict(import, line, slice_of(message)) && fail_dry_run(import, false);
+}
+
 /* IMPORT_NOT_KEYV cannot occur, because this route never unwraps Keyv's values. */
 static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
                           struct slice message) {
     struct import *import = data;
+    if (cause == IMPORT_CONFLICT) {
+        return to_code(report_conflict(import, line, message));
+    }
+    if (cause == IMPORT_TOO_MANY_KEYS) {
+        return to_code(fail_key_count(import, line));
+    }
     if (cause == IMPORT_QUOTA) {
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
@@ -502,7 +529,8 @@ static bool import_keys(struct exchange *exchange) {
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
                                             exchange->http->max_value + IMPORT_TRANSACTION_BYTES,
-                                        .seen_bytes_max = SEEN_KEYS_BYTES};
+                                        .seen_bytes_max = SEEN_KEYS_BYTES,
+                                        .origins.keys_max = CHECKED_KEYS_MAX};
     import.importer.consent.allows_empty = api_param(exchange, "allow_empty")->number == 1;
     char *format = copy_parameter(exchange, "format"); /* the route has validated it */
     char *encoding = copy_parameter(exchange, "encoding");
