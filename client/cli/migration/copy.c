@@ -130,22 +130,13 @@ static int check_result(struct migration *migration, struct runner_result result
                           (int)result.text.size, (const char *)result.text.data);
 }
 
-/* Returns true if the item has ended a conflict that the scan had counted as a skipped key. */
-static bool update_conflicts(struct migration *migration, const struct redis_item *item) {
-    if (item->kind == REDIS_CONFLICT) {
-        migration->n_scanned_conflicts += migration->phase == PHASE_SCAN;
-        return false;
-    }
-    bool has_ended = skipped_keys_end_conflict(&migration->skipped_keys, item->entry.key) &&
-                     migration->n_scanned_conflicts > 0;
-    migration->n_scanned_conflicts -= has_ended;
-    return has_ended;
-}
-
 /* Every key of the source passes through here once its outcome is known. */
 static void count_item(struct migration *migration, const struct redis_item *item) {
     struct import_tally *tally = &migration->tally;
-    bool is_scanned = update_conflicts(migration, item) || migration->phase == PHASE_SCAN;
+    bool is_scanned = migration->phase == PHASE_SCAN;
+    if (item->kind != REDIS_CONFLICT) { /* A key that the scan had skipped gets a new outcome. */
+        is_scanned |= skipped_keys_end_conflict(&migration->skipped_keys, item->entry.key);
+    }
     if (item->kind == REDIS_EXCLUDED) {
         tally->n_excluded += is_scanned;
         return;
@@ -155,7 +146,7 @@ static void count_item(struct migration *migration, const struct redis_item *ite
     } else if (is_copied(item) && !item->is_refused) {
         tally->n_copied += is_scanned;
     } else {
-        skipped_keys_add(&migration->skipped_keys, item->kind, item->entry.key);
+        skipped_keys_add(&migration->skipped_keys, item->kind, item->entry.key, is_scanned);
     }
     if (migration->expects_quiet && item->kind != REDIS_MISSING) {
         add_example(&migration->late_keys, item->entry.key);

@@ -68,7 +68,6 @@ struct migration {
         uint64_t largest_key_bytes;
     } sizes[LIMIT_DATABASES][2]; /* for a dry run, by target database and by having a TTL */
     struct skipped_keys skipped_keys;
-    uint64_t n_scanned_conflicts; /* skipped keys that return to `tally` if their conflict ends */
     bool has_explained_conflict;
     struct key_set hyperloglogs; /* the first few, like `late_keys` */
     struct key_set late_keys;

@@ -187,7 +187,6 @@ int scan_copy_all(struct migration *migration) {
     if (migration->phase == PHASE_SCAN) {
         migration->state = (struct progress_state){.total = migration->n_source_keys};
         migration->tally = (struct import_tally){0};
-        migration->n_scanned_conflicts = 0;
     }
     code = code == EXIT_OK ? migration_each_node(migration, copy_node, NULL) : code;
     code = code == EXIT_OK ? migration_check_nodes(migration) : code;

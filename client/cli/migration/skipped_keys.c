@@ -21,34 +21,41 @@ static const struct {
     [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"},
     [REDIS_CONFLICT] = {"conflict", "keys in conflict, which would get the same name"}};
 
-/* A set cannot remove a key, so each key in conflict has a byte that is set when the conflict ends.
- */
+/* A set cannot remove a key, so each key in conflict has one of these states as its value. */
+enum { CONFLICT_ENDED, CONFLICT_IN_SCAN, CONFLICT_LATER };
+
 static bool is_listed(const struct key_set *keys, struct slice key) {
-    return key_set_has(keys, key) && (keys->value_size == 0 || *key_set_value(keys, key) == 0);
+    return key_set_has(keys, key) &&
+           (keys->value_size == 0 || *key_set_value(keys, key) != CONFLICT_ENDED);
 }
 
-void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key) {
+void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key,
+                      bool is_scanned) {
     struct key_set *keys = &skipped_keys->keys[kind];
     keys->value_size = kind == REDIS_CONFLICT;
-    skipped_keys->counts[kind] += !is_listed(keys, key);
+    if (is_listed(keys, key)) {
+        return;
+    }
+    skipped_keys->counts[kind]++;
     if (key_set_memory(keys) < SKIPPED_KEYS_MEMORY) {
         key_set_add(keys, key);
     }
     if (kind == REDIS_CONFLICT && key_set_has(keys, key)) {
-        *key_set_value(keys, key) = 0;
+        *key_set_value(keys, key) = is_scanned ? CONFLICT_IN_SCAN : CONFLICT_LATER;
     }
 }
 
 bool skipped_keys_end_conflict(struct skipped_keys *skipped_keys, struct slice key) {
     struct key_set *keys = &skipped_keys->keys[REDIS_CONFLICT];
-    if (keys->count == 0 || !is_listed(keys, key)) {
+    if (!is_listed(keys, key)) {
         return false;
     }
-    *key_set_value(keys, key) = 1;
+    bool was_scanned = *key_set_value(keys, key) == CONFLICT_IN_SCAN;
+    *key_set_value(keys, key) = CONFLICT_ENDED;
     if (--skipped_keys->counts[REDIS_CONFLICT] == 0) {
         key_set_free(keys);
     }
-    return true;
+    return was_scanned;
 }
 
 uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {

@@ -5,14 +5,15 @@
 #include "client/cli/redis/redis_source.h"
 
 /* A zeroed struct is empty. Names beyond a memory limit are only counted, so such a key counts
- * again when it changes. */
+ * again when it changes, and stays counted when its conflict ends. */
 struct skipped_keys {
     struct key_set keys[REDIS_KINDS];
     uint64_t counts[REDIS_KINDS];
 };
 
-void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);
-/* Removes a key that is no longer in conflict. Returns false if it was not listed as such. */
+void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key,
+                      bool is_scanned);
+/* Removes a key that is no longer in conflict. Returns true if the scan had skipped it. */
 bool skipped_keys_end_conflict(struct skipped_keys *skipped_keys, struct slice key);
 uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys);
 /* Prints a note for each reason. */

@@ -145,6 +145,24 @@ TEST(dumps_of_mysql) {
     check(by_dbeaver, TABLE_NONE, "a=it's@0;b={\"value\":\"a\\\"b\"}@0;c=C:\\d@0;");
 }
 
+/* Once a dump has a row, it is refused wherever it is cut before its end marker. */
+TEST(a_truncated_dump_is_refused) {
+    static const char *const dumps[] = {by_sqlite, by_phpmyadmin,
+                                        "--\n-- PostgreSQL database dump\n--\n"
+                                        "INSERT INTO keyv VALUES ('a', '\n-- PostgreSQL database "
+                                        "dump complete\nCOMMIT;');\nBEGIN;\nCOMMIT;\n"
+                                        "-- PostgreSQL database dump complete\n"};
+    char out[OUT];
+    for (size_t i = 0; i < sizeof dumps / sizeof dumps[0]; i++) {
+        size_t whole = strlen(dumps[i]) - 1; /* The last line break is optional. */
+        for (size_t size = 1; size <= whole; size++) {
+            read_file(slice_make(dumps[i], size), &(struct way){.table = TABLE_SQL, .piece = 7},
+                      out);
+            assert_int_equal(strstr(out, "line ") != NULL, size < whole);
+        }
+    }
+}
+
 TEST(a_backslash_is_read_as_its_writer_meant_it) {
     check("SET SQL_MODE='NO_BACKSLASH_ESCAPES';\nINSERT INTO keyv VALUES ('a','x\\');\n",
           TABLE_NONE, "a=x\\@0;");

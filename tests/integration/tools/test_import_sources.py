@@ -1,0 +1,336 @@
+"""Two rules hold for every source of an import: two keys that would get one name are a reported
+conflict, and a source that may be incomplete or outdated never counts as all keys."""
+
+import json
+import re
+import signal
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.case import asan
+from harness.cli import LOCAL, NO, OK, REFUSED, UNREACHABLE, USAGE
+from harness.cluster import ROOT
+from harness.fixtures.api import Api
+from harness.fixtures.collection_tools import REPLACE
+from harness.fixtures.migration import NO_TRACKING, WITH_AOF, RulesTest
+from harness.redis_server import Redis, RedisCluster
+from harness.wait import wait_for
+
+ONCE = "--until-caught-up"
+PREFIXES = ("--keyv", "prefixes")
+
+
+class File(NamedTuple):
+    """A kind of file. `row` is a template for a key and a value, which is a number."""
+
+    covers: tuple  # values of --format, and the manual's sections "From ..."
+    row: str
+    head: str = ""
+    tail: str = ""  # an end marker, if the format has one
+    between: str = ""
+    keys: tuple = ("user:7", "user::7", "user::user:7")  # these get different names
+    rivals: tuple = ()  # these get the name of the first key, user:7
+    table: str = "keyv"
+
+    def text(self, keys):
+        rows = (self.row % (key, value) for value, key in enumerate(keys))
+        return self.head + self.between.join(rows) + self.tail.replace("COUNT", str(len(keys)))
+
+    def options(self):
+        return ("--format", self.covers[0], "--table", self.table)
+
+
+def typed(kind, value):
+    return json.dumps([{"type": "string", "value": "user"}, {"type": kind, "value": value}])
+
+
+ENTRY = '{"key":"%s","value":"%d"}\n'
+INSERT = "INSERT INTO keyv VALUES('%s','%d');\n"
+SQLITE = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
+USER = "027573657200"  # the string "user" as a part of a packed Deno KV key
+FILES = {
+    "object": File(("object",), '"%s": %d\n', "{\n", "}\n", ","),
+    "export": File(("lines",), ENTRY, '{"invoke_kv_lines":1}\n', '{"invoke_kv_end":COUNT}\n'),
+    "lines": File(("lines",), ENTRY),
+    "array": File(("auto", "Cloudflare KV"), ENTRY, "[\n", "]\n", ","),
+    "wrangler": File(("wrangler", "Cloudflare KV"), '"%s": "%d"\n', "{\n", "}\n", ","),
+    "csv": File(("csv",), "%s,%d\n", "key,value\n"),
+    "copy": File(("copy",), "%s\t%d\n"),
+    "statements": File(("sql",), INSERT),
+    "sqlite3": File(("sql",), INSERT, SQLITE, "COMMIT;\n"),
+    "pg_dump": File(("sql",), INSERT, "--\n-- PostgreSQL database dump\n--\n",
+                    "--\n-- PostgreSQL database dump complete\n--\n"),
+    "pg_dumpall": File(("sql",), INSERT, "-- PostgreSQL database cluster dump\n",
+                       "-- PostgreSQL database cluster dump complete"),
+    "mysqldump": File(("mysql",), INSERT, "-- MySQL dump 10.13  Distrib 8.0.36\n",
+                      "-- Dump completed on 2026-01-01 10:00:00\n"),
+    "mariadb-dump": File(("sql",), INSERT, "-- MariaDB dump 10.19\n", "-- Dump completed\r\n"),
+    "mysqldump without comments": File(("mysql",), INSERT, "LOCK TABLES `keyv` WRITE;\n",
+                                       "UNLOCK TABLES;\n"),
+    "phpMyAdmin": File(("sql",), INSERT, "START TRANSACTION;\n", "COMMIT;\n"),
+    "Keyv table": File(("csv", "Keyv"), "%s,%d,\n", "namespace,key,value,expires\n",
+                       keys=("user,7", "user:7,a", ",7"), rivals=(",user:7",)),
+    "table with namespaces": File(("csv",), "%s,%d\n", "namespace,key,value\n",
+                                  keys=("a,user:7", "a,b", "b,c"), rivals=("b,user:7",)),
+    "Deno JSON": File(("auto", "Deno KV"), '{"key":%s,"value":%d}\n',
+                      keys=('["user",7]', '["user","8"]', '["user",7,""]'),
+                      rivals=('["user","7"]', '["user:7"]')),
+    "Deno typed JSON": File(("auto", "Deno KV"), '{"key":%s,"value":{"type":"number","value":%d}}\n',
+                            keys=(typed("number", 7), typed("bigint", "8"), typed("string", "9")),
+                            rivals=(typed("bigint", "7"), typed("string", "7"),
+                                    typed("Uint8Array", "Nw"))),
+    "Deno SQLite": File(("sql", "Deno KV"), "INSERT INTO kv VALUES(X'%s',X'3%d',3,1,0,-1);\n",
+                        SQLITE + "CREATE TABLE kv(k,v,v_encoding,version,seq,expiration_ms);\n",
+                        "COMMIT;\n", keys=(USER + "023700", USER + "1508", USER), table="kv",
+                        rivals=(USER + "1507", USER + "21c01c000000000000", USER + "013700",
+                                "02757365723a3700")),
+}  # fmt: skip
+
+# For each kind of Redis source: what it covers, and whether it can be known to be complete.
+SERVERS = {
+    "server": ("Redis", True),
+    "replica": ("Redis", True),
+    "server without a change feed": ("Redis", False),
+    "cluster": ("a Redis Cluster", True),
+    "RDB file": ("a dump", True),
+    "compressed RDB file": ("a dump", True),
+    "append-only directory": ("a dump", False),
+}
+
+# The keys under which releases of @keyv/redis store the entry app:k.
+KEYV_KEYS = ("app:k", "app::k", "app::app:k", "sets:namespace:app:k", "sets:namespace:app:app:k")
+
+
+class SourceTest(RulesTest):
+    def start_replica(self, *settings):
+        self.start_source("--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1")
+        self.primary = self.redis
+        self.redis = Redis(self, "--replicaof", "127.0.0.1", str(self.primary.port),
+                           "--dbfilename", "replica.rdb", *settings)  # fmt: skip
+        self.wait_for_link("up")
+
+    def wait_for_link(self, state):
+        client, line = self.redis.client(), f"master_link_status:{state}".encode()
+        wait_for(lambda: line in client.call("INFO", "replication"), f"the link to be {state}")
+
+    def write_to_primary(self, *command):
+        self.source.call(*command)
+        self.assertEqual(self.source.call("WAIT", 1, 0), 1)
+
+    def values(self):
+        return {name: self.copy.call("GET", name) for _, name in self.keys()}
+
+
+class FileTest(SourceTest):
+    def test_no_source_is_missing_from_the_tables(self):
+        engine = Path(ROOT, "formats/transfer/import.c").read_text()
+        formats = set(re.findall(r'\{"(\w+)", [^,]+, ENTRIES_', engine))
+        manual = "".join(Path(ROOT, "docs", page).read_text() for page in ("cli.md", "migration.md"))
+        sections = set(re.findall(r"^#+ (?:Moving from|From) (.+)$", manual, re.MULTILINE))
+        covered = {name for file in FILES.values() for name in file.covers}
+        self.assertEqual(covered | {name for name, _ in SERVERS.values()}, formats | sections)
+
+    @asan
+    def test_conflicts(self):
+        api = Api(self.cluster[1])
+        for name, file in FILES.items():
+            with self.subTest(name):
+                words = ("import", *file.options())
+                repeated = file.text((*file.keys, file.keys[0])).encode()
+                self.run_cli(*words, *REPLACE, stdin=repeated)
+                before = self.values()
+                self.assertEqual((len(before), before["user:7"]), (3, b"3"))
+                for rival in file.rivals:
+                    data = file.text((*file.keys, rival)).encode()
+                    for mode in (REPLACE, ("--dry-run",), ()):
+                        err = self.run_cli(*words, *mode, stdin=data, expect=LOCAL).err
+                        self.assertRegex(err, r"line \d+: conflict: .*user:7")
+                    route = f"/api/v1/import?project=default&format={words[2]}&table={file.table}"
+                    for mode in ("strategy=replace", "dry_run=1"):
+                        status, _, answer = api.raw("POST", f"{route}&{mode}", data)
+                        self.assertEqual((status, b"conflict" in answer), (400, True), answer)
+                    self.assertEqual(self.values(), before)
+                if file.rivals:
+                    result = self.json(*words, "--skip-refused", stdin=data, expect=NO)
+                    self.assertEqual((result["imported"], result["refused"]), (3, 1))
+
+    def test_truncation(self):
+        for name, file in FILES.items():
+            with self.subTest(name):
+                words = ("import", *file.options(), *REPLACE)
+                whole = file.text(file.keys)
+                err = self.run_cli(*words, stdin=whole.encode()).err
+                self.assertEqual("no end marker" in err, not file.tail, err)
+                cut = whole[: whole.rindex(file.row % (file.keys[2], 2))].removesuffix(",")
+                result = self.run_cli(*words, stdin=cut.encode(), expect=LOCAL if file.tail else OK)
+                self.assertRegex(result.err, "truncated|ends within")
+                self.assertEqual(len(self.keys()), 3 if file.tail else 2)
+
+    def test_a_conflict_needs_the_same_project(self):
+        words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
+        rows = b"namespace,key,value,expires\na,b:c,1,\na:b,c,2,\nd,b:c,3,\n"
+        self.assertEqual(self.json(*words, stdin=rows)["imported"], 3)
+        self.assertIn("conflict", self.run_cli(*words, stdin=rows + b",a:b:c,4,\n", expect=LOCAL).err)
+
+    def test_the_checked_keys_are_limited(self):
+        file = FILES["Deno JSON"]
+        self.run_cli("import", "--max-keys", 3, stdin=file.text(file.keys).encode())
+        for mode in ((), ("--skip-refused",), ("--dry-run",)):
+            result = self.run_cli("import", "--max-keys", 2, *mode, expect=REFUSED,
+                                  stdin=file.text(file.keys).encode())  # fmt: skip
+            self.assertIn("raise --max-keys", result.err)
+
+
+class ServerTest(SourceTest):
+    def start(self, kind):
+        """Returns a function that runs a command on the source, and one that returns its address."""
+        if kind == "cluster":
+            self.redis = RedisCluster(self, 3)
+            return lambda *command: self.redis.write(command), lambda: self.redis.url
+        if kind == "replica":
+            self.start_replica()
+            return self.write_to_primary, lambda: self.redis.url
+        self.start_source(*WITH_AOF, *(NO_TRACKING if "feed" in kind else ()))
+        self.source.call("FLUSHALL")
+        dumps = {"RDB file": 1, "compressed RDB file": 2, "append-only directory": 3}
+        return self.source.call, lambda: self.sources()[dumps.get(kind, 0)]
+
+    def check_source(self, kind, is_complete):
+        write, address = self.start(kind)
+        self.copy.pipeline([("FLUSHALL",), ("SET", "app:k", "own")])
+        for key in (*KEYV_KEYS, "app::app:other"):
+            write("SET", key, key)
+        source = address()
+        _, err = self.run_import(source, ONCE, *PREFIXES, *REPLACE, expect=REFUSED)
+        self.assertEqual(self.values(), {"app:k": b"own"})
+        out, err = self.run_import(source, ONCE, *PREFIXES, "--json", expect=NO)
+        self.assertRegex(err, "conflict: .* both become .app:k.")
+        self.assertNotIn("all keys", err)
+        self.assertEqual(json.loads(out)["left_out"]["conflict"]["count"], len(KEYV_KEYS))
+        self.assertEqual(self.values(), {"app:k": b"own", "app:other": b"app::app:other"})
+        _, err = self.run_import(source, ONCE, *PREFIXES, "--match", "app::app:*")
+        self.assertEqual(self.copy.call("GET", "app:k"), b"app::app:k")
+        self.assertEqual("all keys" in err, is_complete, err)
+
+    def test_both_rules(self):
+        for kind, (_, is_complete) in SERVERS.items():
+            with self.subTest(kind):
+                self.check_source(kind, is_complete)
+
+    @asan
+    def test_changes_start_and_end_conflicts(self):
+        self.redis = RedisCluster(self, 3)
+        names = [f"app:{i}" for i in range(10)]
+        self.redis.write(*(("SET", name, "stale") for name in names), ("SET", "app:moved", 1))
+        self.redis.write(*(("SET", f"app::{name}", "current") for name in names))
+        process = self.follow(*PREFIXES)
+        self.assertEqual(self.values(), {"app:moved": b"1"})
+        self.redis.write(("SET", "app:moved", 2))
+        wait_for(lambda: self.copy.call("GET", "app:moved") == b"2", "the rewritten key")
+        self.redis.write(("SET", "app::app:moved", "current"))
+        wait_for(lambda: not self.keys(), "the conflict to delete the outdated copy")
+        self.redis.write(*(("DEL", name) for name in (*names, "app:moved")))
+        err = self.cut_over(process)[1]
+        self.assertIn("all keys", err)
+        self.assertIn("21 keys: 11 copied, 10 expired", err)
+        self.assertEqual(self.values(), dict.fromkeys((*names, "app:moved"), b"current"))
+        self.assertEqual(self.differences(self.redis, *PREFIXES), {})
+
+    def test_a_repeated_scan_is_no_conflict(self):
+        self.start_source()
+        self.source.call("MSET", "app::app:a", 1, "app:b", 2)
+        process = self.follow(*PREFIXES)
+        self.source.pipeline([("CLIENT", "KILL", "TYPE", "pubsub"), ("RENAME", "app:b", "app::b")])
+        self.wait_until_caught_up(process)
+        self.assertIn("all keys", self.cut_over(process)[1])
+        self.assertEqual(self.values(), {"app:a": b"1", "app:b": b"2"})
+
+    def test_a_flush_prevents_a_replacement(self):
+        self.start_source()
+        self.put(self.copy, {(0, "own")})
+        node = self.cluster[1].process
+        node.send_signal(signal.SIGSTOP)  # This holds the import before its scan.
+        self.addCleanup(node.send_signal, signal.SIGCONT)
+        process = self.start_import(self.redis.url, ONCE, *REPLACE, "--timeout", "1m")
+        wait_for(lambda: b"tracking_clients:1" in self.source.call("INFO"), "the change feed")
+        self.source.pipeline([("FLUSHALL",), ("SET", "rest", 1)])
+        node.send_signal(signal.SIGCONT)
+        self.assertIn("FLUSHALL", self.finish(process, UNREACHABLE)[1])
+        self.assertEqual(self.keys(), {(0, "own")})
+
+    def test_conflicts_are_found_with_a_narrow_acl(self):
+        self.start_source()
+        self.source.call("MSET", "app:k", '{"value":1}', "app::app:k", '{"value":2}')
+        self.source.call("ACL", "SETUSER", "default", "resetkeys", "~app:*")
+        self.assertEqual(self.tally(self.redis.url, ONCE, *PREFIXES, expect=NO), [0, 0, 0, 2])
+        self.source.call("ACL", "SETUSER", "default", "-type")
+        self.assertIn("TYPE", self.run_import(self.redis.url, *PREFIXES, expect=UNREACHABLE)[1])
+
+    @asan
+    def test_compare_converts_like_the_import(self):
+        self.start_source()
+        for kind, prefix in (("prefixes", "default:"), ("projects", ""), ("kv", "")):
+            words = ("--keyv", kind)
+            self.source.pipeline([
+                ("FLUSHALL",), ("SADD", "namespace:default", "a"), ("SET", "other::a", "{}"),
+                ("RPUSH", "default::list", *range(2000)),
+                *(("SET", f"default::default:{name}", '{"value":1}', "EX", 1000) for name in "abcd"),
+            ])  # fmt: skip
+            self.run_import(self.redis.url, ONCE, *words, *REPLACE)
+            self.assertEqual(self.differences(self.redis, *words), {})
+            self.source.pipeline([("SET", "default:a", '{"value":0}'), ("DEL", "default::default:b")])
+            self.copy.pipeline([("APPEND", f"{prefix}c", 1), ("DEL", f"{prefix}d")])
+            expected = {"default:a": "conflict", "default::default:a": "conflict",
+                        f"{prefix}b": "extra", "default::default:c": "value",
+                        "default::default:d": "missing"}  # fmt: skip
+            found = self.differences(self.redis, *words)
+            self.assertEqual({key: difference for (_, key), difference in found.items()}, expected)
+            self.assertEqual(self.differences(self.redis, *words, "--match", "default::*:a"), {})
+        self.run_cli("compare", self.redis.url, *PREFIXES, "--single-node", expect=USAGE)
+
+
+class ReplicaTest(SourceTest):
+    def cut_link(self):
+        self.source.call("CONFIG", "SET", "requirepass", "rotated")
+        self.source.call("CLIENT", "KILL", "TYPE", "replica")
+        self.wait_for_link("down")
+
+    @asan
+    def test_a_replica_without_its_link(self):
+        self.start_replica()
+        self.write_to_primary("SET", "early", 1)
+        process, patient = self.follow(), self.follow("--within", "1m", "-p", "patient")
+        self.cut_link()
+        self.source.call("SET", "late", 1)
+        self.assertIn("cut off", self.cut_over(process, NO)[1])
+        self.put(self.copy, {(0, "own")})
+        for mode in ((), ("--dry-run",)):
+            self.run_import(self.redis.url, ONCE, *mode, expect=NO)
+            self.run_import(self.redis.url, ONCE, *mode, *REPLACE, expect=REFUSED)
+        self.assertEqual(self.keys(), {(0, "own"), (0, "early")})
+        out, err = self.run_import(self.redis.url, ONCE, *REPLACE, "--allow-stale", "--json")
+        self.assertEqual((json.loads(out)["stale"], self.keys()), (True, {(0, "early")}))
+        self.assertNotIn("all keys", err)
+        self.assertIn("cut off", self.run_cli("compare", self.redis.url, expect=NO).err)
+        self.run_cli("compare", self.redis.url, "--allow-stale")
+        patient.send_signal(signal.SIGINT)
+        next(line for line in patient.stderr if b"its link is down" in line)
+        self.redis.client().call("CONFIG", "SET", "masterauth", "rotated")
+        self.assertIn("all keys", self.finish(patient, OK)[1])
+        self.assertEqual(self.cluster[1].call("DBSIZE", project="patient"), 2)
+
+    def test_a_link_that_is_up_but_silent(self):
+        self.start_replica()
+        process = self.follow()
+        self.primary.process.send_signal(signal.SIGSTOP)
+        process.send_signal(signal.SIGINT)
+        next(line for line in process.stderr if line.startswith(b"waiting for the replica"))
+        self.redis.client().call("CONFIG", "SET", "repl-timeout", 1)
+        self.assertIn("cut off", self.finish(process, NO)[1])
+
+    def test_a_server_that_hides_its_link(self):
+        self.start_replica()
+        for redis in (self.primary, self.redis):
+            redis.client().call("ACL", "SETUSER", "default", "-info")
+            err = self.run_import(redis.url, ONCE)[1]
+            self.assertEqual("all keys" in err, redis is self.primary, err)
