@@ -12,8 +12,7 @@ enum {
     /* Segments grow one at a time, which avoids a long pause and a second copy of the table. */
     SEGMENTS = 256,
     SLOTS_MIN = 16,
-    /* Nearly all files that start with unconverted keys have no others, so they get a small table.
-     */
+    /* A file that starts with unconverted keys rarely has others, so it gets a small table. */
     VERBATIM_KEYS_MAX = 20000
 };
 

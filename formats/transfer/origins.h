@@ -1,6 +1,6 @@
 /* Detects two keys of a file that get the same name in a project.
  *
- * The table maps a hash of each imported name to the form of its source key (see struct entry). A
+ * The table maps a hash of each imported name to the form of its source key (key_form.h). A
  * name that returns with the same form is a repeated key, whose last value wins. A name that
  * returns with another form is a conflict.
  *
@@ -18,8 +18,7 @@ enum { ORIGINS_BYTES_PER_KEY = 28 }; /* the most that a large table uses */
 /* The caller sets `keys_max` and zeroes the other members. */
 struct origins {
     uint64_t keys_max;
-    struct origins_segment
-        *segments; /* NULL before the first key, and after the table is dropped */
+    struct origins_segment *segments; /* NULL before the first key, and once it is dropped */
     uint64_t seed;
     uint64_t n_keys;
     size_t memory_bytes;
@@ -35,8 +34,7 @@ enum origins_result {
     ORIGINS_LATE_FORM, /* a converted key follows so many unconverted ones that they were dropped */
 };
 
-/* Records that a source key of this form gets `name`. `scope` identifies the project and database.
- */
+/* Records that a source key of this form gets `name`. `scope` is the project and database. */
 enum origins_result origins_add(struct origins *origins, uint64_t scope, struct slice name,
                                 uint32_t form);
 void origins_free(struct origins *origins);

@@ -48,8 +48,7 @@ struct comparison {
     uint64_t n_excluded; /* keys of the current page that --keyv leaves out */
 
     struct redis_item items[SOURCE_BATCH_KEYS];
-    bool is_compared[SOURCE_BATCH_KEYS]; /* false if the item does not stand for a key of the
-                                            project */
+    bool is_compared[SOURCE_BATCH_KEYS]; /* the item stands for a key of the project */
     struct summary theirs[SOURCE_BATCH_KEYS];
     struct summary ours[SOURCE_BATCH_KEYS];
     bool has_project_names; /* the items are keys of the project that the source lacks */

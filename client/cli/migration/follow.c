@@ -90,8 +90,8 @@ static int print_status(struct migration *migration, uint64_t round_ms, uint64_t
     code = code == EXIT_OK ? migration_count_evictions(migration) : code;
     code = code == EXIT_OK ? replica_read_links(migration) : code;
     if (code == EXIT_OK) {
-        replica_warn(migration);
         size_t n_waiting = 0;
+        replica_warn(migration);
         REDIS_NODES_EACH(node, &migration->nodes) {
             n_waiting += node->source.changed.count;
         }

@@ -7,7 +7,7 @@ import signal
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.case import asan
+from harness.case import asan, big
 from harness.cli import LOCAL, NO, OK, REFUSED, UNREACHABLE, USAGE
 from harness.cluster import ROOT
 from harness.fixtures.api import Api
@@ -75,7 +75,8 @@ FILES = {
     "Deno JSON": File(("auto", "Deno KV"), '{"key":%s,"value":%d}\n',
                       keys=('["user",7]', '["user","8"]', '["user",7,""]'),
                       rivals=('["user","7"]', '["user:7"]')),
-    "Deno typed JSON": File(("auto", "Deno KV"), '{"key":%s,"value":{"type":"number","value":%d}}\n',
+    "Deno typed JSON": File(("auto", "Deno KV"),
+                            '{"key":%s,"value":{"type":"number","value":%d}}\n',
                             keys=(typed("number", 7), typed("bigint", "8"), typed("string", "9")),
                             rivals=(typed("bigint", "7"), typed("string", "7"),
                                     typed("Uint8Array", "Nw"))),
@@ -125,7 +126,7 @@ class FileTest(SourceTest):
     def test_no_source_is_missing_from_the_tables(self):
         engine = Path(ROOT, "formats/transfer/import.c").read_text()
         formats = set(re.findall(r'\{"(\w+)", [^,]+, ENTRIES_', engine))
-        manual = "".join(Path(ROOT, "docs", page).read_text() for page in ("cli.md", "migration.md"))
+        manual = "".join(Path(ROOT, f"docs/{page}.md").read_text() for page in ("cli", "migration"))
         sections = set(re.findall(r"^#+ (?:Moving from|From) (.+)$", manual, re.MULTILINE))
         covered = {name for file in FILES.values() for name in file.covers}
         self.assertEqual(covered | {name for name, _ in SERVERS.values()}, formats | sections)
@@ -170,7 +171,8 @@ class FileTest(SourceTest):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
         rows = b"namespace,key,value,expires\na,b:c,1,\na:b,c,2,\nd,b:c,3,\n"
         self.assertEqual(self.json(*words, stdin=rows)["imported"], 3)
-        self.assertIn("conflict", self.run_cli(*words, stdin=rows + b",a:b:c,4,\n", expect=LOCAL).err)
+        result = self.run_cli(*words, stdin=rows + b",a:b:c,4,\n", expect=LOCAL)
+        self.assertIn("conflict", result.err)
 
     def test_the_checked_keys_are_limited(self):
         file = FILES["Deno JSON"]
@@ -180,10 +182,20 @@ class FileTest(SourceTest):
                                   stdin=file.text(file.keys).encode())  # fmt: skip
             self.assertIn("raise --max-keys", result.err)
 
+    @big
+    def test_the_api_limits_the_checked_keys(self):
+        keys = [f'["u",{i}]' for i in range(800_000)]
+        api, route = Api(self.cluster[1]), "/api/v1/import?project=default&dry_run=1"
+        for first, expected in (('["u",-1]', 200), ('["u"]', 400)):
+            data = FILES["Deno JSON"].text([first, *keys]).encode()
+            status, _, answer = api.raw("POST", route, data)
+            self.assertEqual(status, expected, answer)
+        self.assertIn(b"use invoke-kv import", answer)
+
 
 class ServerTest(SourceTest):
     def start(self, kind):
-        """Returns a function that runs a command on the source, and one that returns its address."""
+        """Returns a function that writes to the source, and one that returns its address."""
         if kind == "cluster":
             self.redis = RedisCluster(self, 3)
             return lambda *command: self.redis.write(command), lambda: self.redis.url
@@ -274,11 +286,12 @@ class ServerTest(SourceTest):
             self.source.pipeline([
                 ("FLUSHALL",), ("SADD", "namespace:default", "a"), ("SET", "other::a", "{}"),
                 ("RPUSH", "default::list", *range(2000)),
-                *(("SET", f"default::default:{name}", '{"value":1}', "EX", 1000) for name in "abcd"),
+                *(("SET", f"default::default:{key}", '{"value":1}', "EX", 1000) for key in "abcd"),
             ])  # fmt: skip
             self.run_import(self.redis.url, ONCE, *words, *REPLACE)
             self.assertEqual(self.differences(self.redis, *words), {})
-            self.source.pipeline([("SET", "default:a", '{"value":0}'), ("DEL", "default::default:b")])
+            self.source.call("SET", "default:a", '{"value":0}')
+            self.source.call("DEL", "default::default:b")
             self.copy.pipeline([("APPEND", f"{prefix}c", 1), ("DEL", f"{prefix}d")])
             expected = {"default:a": "conflict", "default::default:a": "conflict",
                         f"{prefix}b": "extra", "default::default:c": "value",
