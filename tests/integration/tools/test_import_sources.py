@@ -4,6 +4,7 @@ conflict, and a source that may be incomplete or outdated never counts as all ke
 import json
 import re
 import signal
+import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -90,7 +91,7 @@ FILES = {
 # For each kind of Redis source: what it covers, and whether it can be known to be complete.
 SERVERS = {
     "server": ("Redis", True),
-    "replica": ("Redis", True),
+    "replica": ("a replica", True),
     "server without a change feed": ("Redis", False),
     "cluster": ("a Redis Cluster", True),
     "RDB file": ("a dump", True),
@@ -203,7 +204,6 @@ class ServerTest(SourceTest):
             self.start_replica()
             return self.write_to_primary, lambda: self.redis.url
         self.start_source(*WITH_AOF, *(NO_TRACKING if "feed" in kind else ()))
-        self.source.call("FLUSHALL")
         dumps = {"RDB file": 1, "compressed RDB file": 2, "append-only directory": 3}
         return self.source.call, lambda: self.sources()[dumps.get(kind, 0)]
 
@@ -225,8 +225,10 @@ class ServerTest(SourceTest):
         self.assertEqual("all keys" in err, is_complete, err)
 
     def test_both_rules(self):
+        parent = self.folder
         for kind, (_, is_complete) in SERVERS.items():
             with self.subTest(kind):
+                self.folder = tempfile.mkdtemp(dir=parent)  # A server must not load older dumps.
                 self.check_source(kind, is_complete)
 
     @asan
