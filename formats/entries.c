@@ -785,7 +785,8 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
         return finish_entry(entries, entry, found, error);
     }
     entries->is_done = entries->window.resume == RESUME_NEVER;
-    entries->is_whole = code == ERROR_NONE && entries->table.sql.dialect.markers.opened != 0;
+    const struct sql_markers *markers = &entries->table.sql.dialect.markers;
+    entries->is_whole = code == ERROR_NONE && markers->opened != 0 && markers->unclosed == 0;
     return code;
 }
 

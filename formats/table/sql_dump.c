@@ -388,20 +388,29 @@ static enum row_status read_statement(struct parser *parser) {
     static const char *const inserts[] = {"INSERT", "REPLACE"};
     static const char *const removals[] = {"DELETE", "TRUNCATE"};
     struct sql_text *text = &parser->text;
+    unsigned unclosed = text->dialect->markers.unclosed;
     text->is_between_statements = true;
     sql_skip_space(text);
     text->is_between_statements = false;
     if (text->at == text->text.size) {
         return text->is_whole ? ROW_NONE : ROW_INCOMPLETE;
     }
-    return TAKE_ANY(text, inserts)              ? read_insert(parser)
-           : sql_accept_word(text, "COPY")      ? read_copy(parser)
-           : sql_accept_word(text, "CREATE")    ? read_create(parser)
-           : sql_accept_word(text, "UPDATE")    ? read_update_or_delete(parser, true)
-           : TAKE_ANY(text, removals)           ? read_update_or_delete(parser, false)
-           : sql_accept_word(text, "USE")       ? read_use(parser)
-           : sql_accept_word(text, "DELIMITER") ? skip_delimited(text)
-                                                : read_other(parser);
+    enum row_status status = TAKE_ANY(text, inserts)           ? read_insert(parser)
+                             : sql_accept_word(text, "COPY")   ? read_copy(parser)
+                             : sql_accept_word(text, "CREATE") ? read_create(parser)
+                             : sql_accept_word(text, "UPDATE") ? read_update_or_delete(parser, true)
+                             : TAKE_ANY(text, removals)     ? read_update_or_delete(parser, false)
+                             : sql_accept_word(text, "USE") ? read_use(parser)
+                             : sql_accept_word(text, "DELIMITER") ? skip_delimited(text)
+                                                                  : read_other(parser);
+    /* A script may start another transaction for the table's next rows. */
+    struct sql_markers *markers = &text->dialect->markers;
+    bool has_begun = (markers->unclosed & ~unclosed & 1U << SQL_MARKER_TRANSACTION) != 0;
+    bool is_in_rows = parser->dump->state == SQL_VALUES || parser->dump->state == SQL_COPY;
+    if (status == ROW_OK || status == ROW_NONE) {
+        markers->is_past_rows = !is_in_rows && !has_begun;
+    }
+    return status;
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
@@ -459,6 +468,7 @@ static enum row_status read_copy_row(struct parser *parser) {
     }
     if (status == ROW_NONE) {
         parser->dump->state = SQL_STATEMENTS;
+        text->dialect->markers.is_past_rows = true;
     }
     return status;
 }

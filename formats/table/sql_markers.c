@@ -30,6 +30,9 @@ static bool has_digit_at(struct slice text, size_t at) {
 
 void sql_markers_read_comment(struct sql_markers *markers, struct slice comment) {
     comment = settings_text_trim(comment);
+    /* pg_dump starts the section of each object with one of these. */
+    markers->is_past_rows |=
+        slice_has_prefix(comment, "-- Data for Name: ") || slice_has_prefix(comment, "-- Name: ");
     for (size_t i = 0; i < sizeof headers / sizeof headers[0]; i++) {
         size_t size = strlen(headers[i].text);
         if (slice_has_prefix(comment, closing_texts[headers[i].marker])) {
@@ -48,4 +51,8 @@ const char *sql_markers_missing(const struct sql_markers *markers) {
         }
     }
     return NULL;
+}
+
+bool sql_markers_have_open_statement(const struct sql_markers *markers) {
+    return (markers->unclosed & (1U << SQL_MARKER_TRANSACTION | 1U << SQL_MARKER_LOCK)) != 0;
 }

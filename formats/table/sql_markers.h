@@ -14,10 +14,13 @@ enum sql_marker {
     SQL_MARKERS
 };
 
-/* Each member has a bit for each marker. A zeroed struct has seen none. */
+/* A zeroed struct has seen no marker. */
 struct sql_markers {
-    unsigned opened; /* at any time */
-    unsigned unclosed;
+    unsigned opened;   /* a bit for each marker that has been opened at any time */
+    unsigned unclosed; /* a bit for each that is open now */
+    /* Something has followed the rows of the wanted table. Dump tools write all rows of a table
+     * together, so a later cut has removed none of them. */
+    bool is_past_rows;
 };
 
 /* A parser may repeat these calls when it reads a statement again. */
@@ -25,3 +28,5 @@ void sql_markers_set(struct sql_markers *markers, enum sql_marker marker, bool i
 void sql_markers_read_comment(struct sql_markers *markers, struct slice comment);
 /* Returns the closing text of an unclosed pair, or NULL. */
 const char *sql_markers_missing(const struct sql_markers *markers);
+/* Whether a statement has opened a pair, such as a transaction, that is still unclosed. */
+bool sql_markers_have_open_statement(const struct sql_markers *markers);

@@ -303,6 +303,15 @@ static void list_tables(const struct key_set *tables, char *out, size_t capacity
     }
 }
 
+/* A dump that lacks an end marker may be a table that the user has extracted. It is accepted if the
+ * table's rows are known to have ended. A merge deletes nothing, so it also accepts a dump that
+ * lacks only a closing comment. */
+static bool accepts_missing_marker(const struct table *table) {
+    const struct sql_markers *markers = &table->sql.dialect.markers;
+    return table->sql.found && (markers->is_past_rows ||
+                                (!table->replaces && !sql_markers_have_open_statement(markers)));
+}
+
 /* Checks the state of the table at the end of the input. */
 static enum error_code check_end(const struct table *table, const struct window *window,
                                  struct error *error) {
@@ -314,7 +323,7 @@ static enum error_code check_end(const struct table *table, const struct window 
         return window_refuse(window, "the dump is truncated: it ends within a statement", error);
     }
     const char *missing = sql_markers_missing(&table->sql.dialect.markers);
-    if (missing != NULL) {
+    if (missing != NULL && !accepts_missing_marker(table)) {
         return error_set(error, ERROR_INVALID,
                          "line %" PRIu64 ": the dump is truncated: it ends without \"%s\". Create "
                          "it again, or append that line if you have shortened it on purpose",

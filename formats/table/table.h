@@ -22,6 +22,7 @@ struct table {
     size_t used; /* size of the row that was returned last */
     bool has_begun;
     bool has_column_names; /* the column names are known */
+    bool replaces; /* the rows will replace a project's keys, so a missing row deletes a key */
     struct columns columns;
     struct buffer key; /* holds a key that was assembled from parts */
     struct buffer value;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json.h"
 #include "formats/transfer/import_internal.h"
 #include "os/clock.h"
 
@@ -138,26 +139,18 @@ int importer_flush(struct importer *importer) {
 /* Refuses a key whose name belongs to another key of the file, and then clears *target. */
 static int check_conflict(struct importer *importer, const struct entry *entry,
                           struct import_target **target) {
-    char label[ENTRIES_LABEL_SIZE], message[ERROR_MESSAGE_SIZE] = "";
+    char label[ENTRIES_LABEL_SIZE], message[ERROR_MESSAGE_SIZE];
     uint64_t scope = (*target)->id * LIMIT_DATABASES + entry->database;
-    enum origins_result result =
-        origins_add(&importer->origins, scope, entry->key, entry->key_form);
-    if (result == ORIGINS_ACCEPTED) {
+    if (origins_add(&importer->origins, scope, entry->key, entry->key_form)) {
         return 0;
     }
     *target = NULL;
-    if (result != ORIGINS_FULL) {
-        snprintf(message, sizeof message,
-                 result == ORIGINS_CONFLICT
-                     ? "conflict: this key and a different, earlier key both become %s; remove or "
-                       "rename one of them"
-                     : "cannot check %s for a conflict with the many plain keys before it; import "
-                       "the two kinds of keys from separate files",
-                 entries_label(entry->key, label));
-    }
-    return importer->callbacks->refuse(
-        importer->data, result == ORIGINS_FULL ? IMPORT_TOO_MANY_KEYS : IMPORT_CONFLICT,
-        entry->line, slice_of(message));
+    snprintf(message, sizeof message,
+             "conflict: this key and a different, earlier key both become %s; remove or rename one "
+             "of them",
+             entries_label(entry->key, label));
+    return importer->callbacks->refuse(importer->data, IMPORT_CONFLICT, entry->line,
+                                       slice_of(message));
 }
 
 static int enqueue(void *data, const struct entry *entry) {
@@ -289,6 +282,7 @@ enum import_open importer_open(struct importer *importer, const char *path, cons
     importer->loader.runner = importer->runner;
     entries_init(&importer->entries, found->format, text_input_read, &importer->text);
     importer->entries.table.format = found->table;
+    importer->entries.table.replaces = importer->replaces;
     if (table != NULL) {
         importer->entries.table.sql.table = table;
     }
@@ -319,6 +313,19 @@ struct import_tally importer_tally(const struct importer *importer) {
         .n_copied = is_queued ? importer_queued_keys(importer) : importer->n_keys,
         .n_expired = importer->n_expired + importer->entries.n_absent,
         .n_excluded = importer->n_other_namespace};
+}
+
+const char *importer_missing_marker(const struct importer *importer) {
+    return sql_markers_missing(&importer->entries.table.sql.dialect.markers);
+}
+
+void importer_put_doubts(const struct importer *importer, struct buffer *out) {
+    if (importer_missing_marker(importer) != NULL) {
+        json_put_bool(out, "may_be_truncated", true);
+    }
+    if (importer->origins.may_miss_conflicts) {
+        json_put_bool(out, "may_have_conflicts", true);
+    }
 }
 
 const char *importer_check_replacement(const struct importer *importer,

@@ -70,7 +70,6 @@ enum import_refusal {
     IMPORT_SYNTAX,             /* the message is the parser's; see entries.window.resume */
     IMPORT_NOT_KEYV,           /* has no message */
     IMPORT_CONFLICT,           /* the message names the key that two source keys map to */
-    IMPORT_TOO_MANY_KEYS,      /* exceeds origins.keys_max; has no message, and ends the import */
     IMPORT_QUOTA,              /* predicted by a dry run; has no message */
     IMPORT_TRIAL_WRITE_FAILED, /* an error reply before a replacement, which has changed nothing */
     IMPORT_REPLY               /* the message is the server's error reply */
@@ -148,6 +147,10 @@ void importer_free(struct importer *importer);
 void importer_use_stage(struct importer *importer, bool overdraws);
 /* Counts the keys that were read. Refused rows are left out, because the caller reports them. */
 struct import_tally importer_tally(const struct importer *importer);
+/* Returns the closing line that an SQL dump has been accepted without, or NULL. */
+const char *importer_missing_marker(const struct importer *importer);
+/* Adds the checks that a finished import could not complete to an open JSON object. */
+void importer_put_doubts(const struct importer *importer, struct buffer *out);
 /* Returns NULL if the keys that were read may replace those of the project, and otherwise a phrase
  * that follows the file's name. */
 const char *importer_check_replacement(const struct importer *importer, char text[TALLY_TEXT_SIZE]);

@@ -12,7 +12,7 @@ enum {
     /* Segments grow one at a time, which avoids a long pause and a second copy of the table. */
     SEGMENTS = 256,
     SLOTS_MIN = 16,
-    /* A file that starts with unconverted keys rarely has others, so it gets a small table. */
+    /* Most files have only unconverted keys, which cannot conflict, so few of them are recorded. */
     VERBATIM_KEYS_MAX = 20000
 };
 
@@ -62,47 +62,62 @@ static void create_table(struct origins *origins, uint32_t form) {
     origins->first_form = form;
 }
 
-static enum origins_result insert(struct origins *origins, uint64_t scope, struct slice name,
-                                  uint32_t form) {
-    uint64_t seed = XXH3_64bits_withSeed(&scope, sizeof scope, origins->seed);
-    XXH128_hash_t hash = XXH3_128bits_withSeed(name.data, name.size, seed);
-    struct origins_segment *segment = &origins->segments[hash.high64 % SEGMENTS];
-    struct origin origin = {(uint32_t)hash.low64, (uint32_t)(hash.low64 >> 32), form};
-    origin.check += origin.check == 0;
-    if (segment->count >= segment->n_slots / 8 * 7) {
-        grow(origins, segment);
-    }
-    struct origin *slot = find_slot(segment, origin);
-    if (slot->check != 0) {
-        return slot->form == form ? ORIGINS_ACCEPTED : ORIGINS_CONFLICT;
-    }
-    if (origins->has_several_forms && origins->n_keys >= origins->keys_max) {
-        return ORIGINS_FULL;
-    }
-    *slot = origin;
-    segment->count++;
-    origins->n_keys++;
-    return ORIGINS_ACCEPTED;
+static bool has_room(const struct origins *origins) {
+    bool is_verbatim = !origins->has_several_forms && origins->first_form == KEY_FORM_VERBATIM;
+    return origins->n_keys < origins->keys_max &&
+           (!is_verbatim || origins->n_keys < VERBATIM_KEYS_MAX);
 }
 
-enum origins_result origins_add(struct origins *origins, uint64_t scope, struct slice name,
-                                uint32_t form) {
-    if (origins->is_dropped) {
-        return form == origins->first_form                ? ORIGINS_ACCEPTED
-               : origins->first_form == KEY_FORM_VERBATIM ? ORIGINS_LATE_FORM
-                                                          : ORIGINS_FULL;
+/* A name that the table lacks may still belong to a key that was not recorded. */
+static void accept_new_name(struct origins *origins, uint32_t form, bool is_recorded) {
+    bool differs = origins->has_unrecorded_keys &&
+                   (origins->has_several_unrecorded_forms || form != origins->unrecorded_form);
+    origins->may_miss_conflicts |= differs;
+    if (!is_recorded && !origins->has_unrecorded_keys) {
+        origins->has_unrecorded_keys = true;
+        origins->unrecorded_form = form;
+    }
+}
+
+bool origins_add(struct origins *origins, uint64_t scope, struct slice name, uint32_t form) {
+    if (origins->keys_max == 0) {
+        accept_new_name(origins, form, false);
+        return true;
     }
     if (origins->segments == NULL) {
         create_table(origins, form);
     }
     origins->has_several_forms |= form != origins->first_form;
-    enum origins_result result = insert(origins, scope, name, form);
-    uint64_t keys_max = form == KEY_FORM_VERBATIM ? VERBATIM_KEYS_MAX : origins->keys_max;
-    if (!origins->has_several_forms && origins->n_keys > keys_max) {
-        origins_free(origins);
-        origins->is_dropped = true;
+    uint64_t seed = XXH3_64bits_withSeed(&scope, sizeof scope, origins->seed);
+    XXH128_hash_t hash = XXH3_128bits_withSeed(name.data, name.size, seed);
+    struct origins_segment *segment = &origins->segments[hash.high64 % SEGMENTS];
+    struct origin origin = {(uint32_t)hash.low64, (uint32_t)(hash.low64 >> 32), form};
+    origin.check += origin.check == 0;
+    bool is_recorded = has_room(origins);
+    if (is_recorded && segment->count >= segment->n_slots / 8 * 7) {
+        grow(origins, segment);
     }
-    return result;
+    struct origin *slot = segment->n_slots > 0 ? find_slot(segment, origin) : NULL;
+    if (slot != NULL && slot->check != 0) {
+        return slot->form == form;
+    }
+    accept_new_name(origins, form, is_recorded);
+    if (is_recorded && slot != NULL) {
+        *slot = origin;
+        segment->count++;
+        origins->n_keys++;
+    }
+    return true;
+}
+
+void origins_give_up(struct origins *origins) {
+    if (origins->segments != NULL) {
+        origins->has_unrecorded_keys = true;
+        origins->unrecorded_form = origins->first_form;
+        origins->has_several_unrecorded_forms = origins->has_several_forms;
+    }
+    origins->keys_max = 0;
+    origins_free(origins);
 }
 
 void origins_free(struct origins *origins) {

@@ -321,8 +321,7 @@ const struct command command_table[] = {
      "the command copies the keys and expiry times of a running Redis, Valkey or KeyDB server, "
      "and follows changes until you press Ctrl-C. Stop the server's writers first. The command "
      "then reports whether the copy is complete, and exits with status 1 if it skipped keys, or if "
-     "the "
-     "server is still being written or is a replica that is cut off from its primary. "
+     "the server is still being written or is a replica that is cut off from its primary. "
      "A URL without DB copies databases 0 to 15, and any node of a Redis Cluster stands for all of "
      "its primaries. "
      "Pass the password in "
@@ -361,9 +360,8 @@ const struct command command_table[] = {
        "when importing from Redis: copy only keys that match this pattern, such as 'session:*'"},
       REDIS_SOURCE_OPTIONS,
       {"max-keys", 0, "NUMBER", NULL,
-       "how many keys of a running Redis to track, or of a file to check for conflicts, at up to "
-       "28 "
-       "bytes of memory each; default 100000000"},
+       "how many keys of a running Redis to track (default 100000000), or of a file to check for "
+       "conflicts (default 10000000), at up to 28 bytes of memory each"},
       {"quiet-period", 0, "TIME", NULL,
        "how long Redis must receive no writes before the copy counts as complete; default 2s"},
       {"within", 0, "TIME", NULL,

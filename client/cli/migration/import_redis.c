@@ -13,7 +13,12 @@
 #include "client/cli/migration/source_options.h"
 #include "client/cli/transfer/import_eviction.h"
 
-enum { QUIET_MS = 2000, RECONNECT_MS = 5 * 60 * 1000, INTERACTIVE_WITHIN_MS = 60 * 60 * 1000 };
+enum {
+    QUIET_MS = 2000,
+    RECONNECT_MS = 5 * 60 * 1000,
+    INTERACTIVE_WITHIN_MS = 60 * 60 * 1000,
+    KEYS_MAX = 100 * 1000 * 1000 /* Their hashes fill a table of 1 GiB. */
+};
 
 static bool is_refused_as_stale(const struct migration *migration) {
     const struct import_tally tally = migration_tally(migration);
@@ -267,6 +272,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
                                   .is_dump = is_dump,
                                   .is_untracked = is_dump,
                                   .notifications.is_dry = mode->is_dry,
+                                  .keys_max = KEYS_MAX,
                                   .quiet_ms = QUIET_MS,
                                   .reconnect_ms = RECONNECT_MS};
     cli_runner_init(&migration.runner, cli, false);

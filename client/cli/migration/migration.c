@@ -53,6 +53,10 @@ static const char *doubt_about_node(const struct migration *migration,
     if (node->link.state == LINK_DOWN) {
         return "it " SOURCE_IS_STALE;
     }
+    if (node->link.state == LINK_SILENT) {
+        return "it is a replica that has not heard from its primary for a minute; compare the "
+               "project with the primary";
+    }
     if (node->link.state == LINK_UNKNOWN) {
         return "it may be a replica that lacks recent writes; permit INFO to find out";
     }

@@ -5,7 +5,9 @@
 
 enum {
     POLL_MS = 100,
-    /* By default, a primary pings its replicas every 10 s, and they give it up after 60 s. */
+    /* By default, a primary pings its replicas every 10 s, and they disconnect after 60 s without
+     * data. Both periods can be raised, so a longer silence does not prove that the link is broken.
+     */
     SILENCE_MAX_MS = 65000
 };
 
@@ -42,7 +44,7 @@ static int await_primary(struct migration *migration, void *until_ms) {
         }
         bool is_silent = node->link.state == LINK_UP && node->link.offset == offset;
         if (is_silent && clock_monotonic_ms() >= silent_ms) {
-            node->link.state = LINK_DOWN;
+            node->link.state = LINK_SILENT;
             is_silent = false;
         }
         bool may_recover = node->link.state == LINK_DOWN && !migration->mode.consent.allows_stale &&

@@ -20,6 +20,7 @@ struct redis_link {
         LINK_UNKNOWN, /* the server may be a replica, and does not report its link */
         LINK_NONE,    /* it is a primary */
         LINK_UP,
+        LINK_SILENT, /* it is up, but the import has waited in vain for the primary's next ping */
         LINK_DOWN
     } state;
     uint64_t offset; /* in the replication stream, which includes the primary's periodic pings */

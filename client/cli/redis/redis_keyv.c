@@ -2,7 +2,7 @@
 
 #include "protocol/slot.h"
 
-enum { PIPELINE_BYTES = 1024 * 1024 };
+enum { PIPELINE_BYTES = 1024 * 1024, PTTL_MISSING = -2 };
 
 /* Older releases of @keyv/redis keep a set of each namespace's keys, which holds no data. */
 static bool is_index(struct slice key, bool is_set) {
@@ -49,21 +49,33 @@ static bool is_out_of_reach(const struct redis_nodes *nodes, struct slice error)
            (slice_has_prefix(error, "MOVED ") && nodes->owners == NULL);
 }
 
-static enum error_code receive_type(const struct redis_nodes *nodes, struct slice key, bool *exists,
-                                    struct error *error) {
-    redisReply *reply = NULL;
-    enum error_code code = redis_client_reply(client_for(nodes, key), &reply, error);
-    if (code != ERROR_NONE) {
-        return code;
+/* Every import needs PTTL, but one of strings does not need TYPE, so the ACL may deny the latter.
+ */
+static void request_existence(const struct redis_nodes *nodes, struct slice key) {
+    struct redis_client *client = client_for(nodes, key);
+    redis_client_add(client, 2, (const struct slice[]){slice_of("PTTL"), key});
+    if (is_index(key, true)) {
+        redis_client_add(client, 2, (const struct slice[]){slice_of("TYPE"), key});
     }
-    struct slice text = redis_text(reply);
-    if (reply->type == REDIS_REPLY_STATUS) {
-        *exists = !slice_equal(text, slice_of("none")) &&
-                  !is_index(key, slice_equal(text, slice_of("set")));
-    } else if (!is_out_of_reach(nodes, text)) {
-        code = error_set(error, ERROR_IO, "TYPE: %.*s", (int)text.size, (const char *)text.data);
+}
+
+static enum error_code receive_existence(const struct redis_nodes *nodes, struct slice key,
+                                         bool *exists, struct error *error) {
+    struct redis_client *client = client_for(nodes, key);
+    redisReply *ttl = NULL, *type = NULL;
+    enum error_code code = redis_client_reply(client, &ttl, error);
+    if (code == ERROR_NONE && is_index(key, true)) {
+        code = redis_client_reply(client, &type, error);
     }
-    freeReplyObject(reply);
+    if (code == ERROR_NONE && ttl->type == REDIS_REPLY_INTEGER) {
+        bool is_set = type != NULL && slice_equal(redis_text(type), slice_of("set"));
+        *exists = ttl->integer != PTTL_MISSING && !is_index(key, is_set);
+    } else if (code == ERROR_NONE && !is_out_of_reach(nodes, redis_text(ttl))) {
+        struct slice text = redis_text(ttl);
+        code = error_set(error, ERROR_IO, "PTTL: %.*s", (int)text.size, (const char *)text.data);
+    }
+    freeReplyObject(ttl);
+    freeReplyObject(type);
     return code;
 }
 
@@ -74,13 +86,12 @@ static enum error_code find_existing(struct keyv_lookup *lookup, struct keyv_con
     struct slice key;
     for (size_t at = 0; key_set_next(keys, &at, &key);) {
         if (!is_left_out(nodes, key)) {
-            redis_client_add(client_for(nodes, key), 2,
-                             (const struct slice[]){slice_of("TYPE"), key});
+            request_existence(nodes, key);
         }
     }
     for (size_t at = 0; code == ERROR_NONE && key_set_next(keys, &at, &key);) {
         bool exists = false;
-        code = is_left_out(nodes, key) ? ERROR_NONE : receive_type(nodes, key, &exists, error);
+        code = is_left_out(nodes, key) ? ERROR_NONE : receive_existence(nodes, key, &exists, error);
         if (exists) {
             uint8_t *count = key_set_value(&lookup->names, name_of(converter, key));
             bytes_put_u32(count, bytes_get_u32(count) + 1);

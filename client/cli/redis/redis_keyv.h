@@ -24,8 +24,8 @@ enum error_code keyv_lookup_run(struct keyv_lookup *lookup, struct keyv_converte
                                 const struct redis_nodes *nodes, struct error *error);
 /* Returns the number of keys that have this name. More than one are a conflict. */
 uint32_t keyv_lookup_count(const struct keyv_lookup *lookup, struct slice name);
-/* Changes the kind of a measured item that must not be copied. Returns false if the item is not
- * what decides the value of its name, because it holds no data or another key has replaced it. */
+/* Changes the kind of a measured item that must not be copied. Returns false if the item must
+ * not change the project's key, because it holds no data or another key now has its name. */
 bool keyv_lookup_classify(const struct keyv_lookup *lookup, struct keyv_converter *converter,
                           struct redis_item *item);
 void keyv_lookup_free(struct keyv_lookup *lookup);

@@ -16,7 +16,7 @@ enum {
      * queue then holds this many batches, so that each transaction still carries many keys. */
     QUEUE_BATCHES = 64,
     PROJECTS_MAX = 250000,
-    KEYS_MAX = 100 * 1000 * 1000, /* Their hashes take up to 1.5 GiB. */
+    CHECKED_KEYS_MAX = 10 * 1000 * 1000, /* Their hashes take 192 MiB. */
     SEEN_KEYS_BYTES = 32 * 1024 * 1024
 };
 
@@ -85,12 +85,6 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
     if (cause == IMPORT_CONFLICT) {
         return refuse_row(file, EXIT_LOCAL_ERROR, line, "%.*s", (int)message.size,
                           (const char *)message.data);
-    }
-    if (cause == IMPORT_TOO_MANY_KEYS) {
-        return cli_fail(file->cli, EXIT_REFUSED,
-                        "%s: line %" PRIu64
-                        ": the file has more than %s to check for conflicts; raise --max-keys",
-                        file->name, line, COUNTED(file->importer.origins.keys_max, "key"));
     }
     if (cause == IMPORT_QUOTA) {
         return refuse_row(file, EXIT_REFUSED, line, "project %s would exceed its quota of %s%s",
@@ -285,7 +279,6 @@ int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,
 int import_choose_keys_max(const struct cli *cli, const struct arguments *arguments,
                            uint64_t *keys_max) {
     const char *text = argument_option(arguments, "max-keys");
-    *keys_max = KEYS_MAX;
     return text == NULL || number_parse_range(slice_of(text), 1, INT64_MAX, keys_max)
                ? EXIT_OK
                : cli_fail(cli, EXIT_USAGE, "--max-keys must be a positive number, not '%s'", text);
@@ -352,7 +345,8 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .queue_rows_max = n_batches * IMPORT_BATCH_ROWS,
                                        .queue_bytes_max = n_batches * IMPORT_BATCH_BYTES,
                                        .transaction_bytes_max = IMPORT_TRANSACTION_BYTES,
-                                       .seen_bytes_max = SEEN_KEYS_BYTES};
+                                       .seen_bytes_max = SEEN_KEYS_BYTES,
+                                       .origins.keys_max = CHECKED_KEYS_MAX};
     int code = progress_start(&file->progress, cli, argument_option(arguments, "progress"),
                               is_dry ? "checked" : "imported", "key");
     path = mode->unpacked_path != NULL ? mode->unpacked_path : path;
@@ -447,6 +441,7 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     const struct import_tally tally = importer_tally(&file->importer);
     struct buffer names = {0};
     import_tally_put(&tally, &cli->out);
+    importer_put_doubts(&file->importer, &cli->out);
     put_columns(&file->importer.entries.table.columns.others, &names);
     if (names.size > 0) {
         json_put_name(&cli->out, "left_out_columns");
@@ -464,8 +459,26 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     }
 }
 
+static void print_doubts(const struct import_file *file) {
+    const struct origins *origins = &file->importer.origins;
+    const char *marker = importer_missing_marker(&file->importer);
+    if (marker != NULL) {
+        cli_note(file->cli, "warning: %s ends without \"%s\", so it may be truncated", file->name,
+                 marker);
+    }
+    if (origins->may_miss_conflicts) {
+        cli_note(file->cli,
+                 "warning: not all keys were checked for conflicts, so two keys may have the same "
+                 "name in the project; %s",
+                 origins->n_keys >= origins->keys_max
+                     ? "raise --max-keys to check them all"
+                     : "put a Deno KV key on the first line of the file to check them all");
+    }
+}
+
 void import_file_print_notes(const struct import_file *file) {
     print_column_notes(file);
+    print_doubts(file);
     if (file->importer.entries.n_non_json_values > 0) {
         cli_note(file->cli,
                  "%s had types that JSON lacks: dates and bytes became strings, "

@@ -67,7 +67,8 @@ void import_file_print_notes(const struct import_file *file);
 /* Adds the keys and columns that were left out to the JSON object in cli->out. */
 void import_file_put(const struct import_file *file, struct cli *cli);
 
-/* These parse --max-keys and --keyv. They return 0, or EXIT_USAGE after printing the error. */
+/* These parse --max-keys and --keyv. They return 0, or EXIT_USAGE after printing the error.
+ * *keys_max keeps its value if the option is absent. */
 int import_choose_keys_max(const struct cli *cli, const struct arguments *arguments,
                            uint64_t *keys_max);
 int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,

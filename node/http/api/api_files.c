@@ -147,17 +147,25 @@ struct import {
     struct buffer summary; /* its error reply: a code, a space and the first few refusals */
 };
 
-/* The parser's buffer, which holds a whole entry, and the table that detects conflicts count toward
- * the budget for request bodies. */
-static ssize_t read_body(void *data, void *buffer, size_t size) {
-    struct import *import = data;
+static bool reserve_memory(struct import *import) {
     struct http_connection *connection = import->exchange->connection;
     size_t table_bytes = import->importer.origins.memory_bytes;
     uint64_t wanted = import->importer.entries.window.bytes.size +
                       (table_bytes > UNRESERVED_TABLE_BYTES ? table_bytes : 0);
-    import->is_out_of_memory =
-        wanted > connection->held && !http_reserve_memory(connection, wanted - connection->held);
-    return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
+    return wanted <= connection->held || http_reserve_memory(connection, wanted - connection->held);
+}
+
+/* The parser's buffer, which holds a whole entry, and the table that detects conflicts count toward
+ * the budget for request bodies. If both do not fit, the import continues without the table. */
+static ssize_t read_body(void *data, void *buffer, size_t size) {
+    struct import *import = data;
+    bool fits = reserve_memory(import);
+    if (!fits && import->importer.origins.memory_bytes > UNRESERVED_TABLE_BYTES) {
+        origins_give_up(&import->importer.origins);
+        fits = reserve_memory(import);
+    }
+    import->is_out_of_memory = !fits;
+    return fits ? http_read_body(import->exchange, buffer, size) : -1;
 }
 
 /* A failed import may have requests in flight, so it cannot count the evictions. */
@@ -261,23 +269,12 @@ static bool report_conflict(struct import *import, uint64_t line, struct slice e
                                    : fail_import(import, line, message);
 }
 
-static bool fail_key_count(struct import *import, uint64_t line) {
-    char message[128];
-    snprintf(message, sizeof message,
-             "the file has more than %d keys to check for conflicts; use invoke-kv import",
-             CHECKED_KEYS_MAX);
-    return report_conflict(import, line, slice_of(message)) && fail_dry_run(import, false);
-}
-
 /* IMPORT_NOT_KEYV cannot occur, because this route never unwraps Keyv's values. */
 static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
                           struct slice message) {
     struct import *import = data;
     if (cause == IMPORT_CONFLICT) {
         return to_code(report_conflict(import, line, message));
-    }
-    if (cause == IMPORT_TOO_MANY_KEYS) {
-        return to_code(fail_key_count(import, line));
     }
     if (cause == IMPORT_QUOTA) {
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
@@ -444,6 +441,7 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     json_put_bool(out, "stored", !importer->is_dry);
     const struct import_tally tally = importer_tally(importer);
     import_tally_put(&tally, out);
+    importer_put_doubts(importer, out);
     put_skipped_columns(&importer->entries.table.columns.others, out);
     if (importer->entries.n_torn > 0) {
         json_put_unsigned(out, "torn", importer->entries.n_torn);
@@ -561,6 +559,9 @@ static const struct api_field import_response[] = {
     API_FIELD("bytes_to_evict", NUMBER, "size of the keys that will be evicted to fit the quota"),
     API_FIELD("may_lack_keys", FLAG,
               "whether imported keys may be evicted; the status is then 507"),
+    API_FIELD("may_be_truncated", FLAG, "whether an SQL dump lacks its closing line"),
+    API_FIELD("may_have_conflicts", FLAG,
+              "whether the file had too many keys to check all of them for conflicts"),
     API_FIELD("converted", NUMBER,
               "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};

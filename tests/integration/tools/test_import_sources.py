@@ -175,23 +175,52 @@ class FileTest(SourceTest):
         result = self.run_cli(*words, stdin=rows + b",a:b:c,4,\n", expect=LOCAL)
         self.assertIn("conflict", result.err)
 
-    def test_the_checked_keys_are_limited(self):
-        file = FILES["Deno JSON"]
-        self.run_cli("import", "--max-keys", 3, stdin=file.text(file.keys).encode())
-        for mode in ((), ("--skip-refused",), ("--dry-run",)):
-            result = self.run_cli("import", "--max-keys", 2, *mode, expect=REFUSED,
-                                  stdin=file.text(file.keys).encode())  # fmt: skip
-            self.assertIn("raise --max-keys", result.err)
+    def test_a_table_extracted_from_a_dump(self):
+        api, rows = Api(self.cluster[1]), INSERT % ("a", 1) + INSERT % ("b", 2)
+        postgres, mysql = FILES["pg_dump"].head, FILES["mysqldump"].head
+        for text, merges, replaces in (
+            (postgres + "COPY keyv (key, value) FROM stdin;\na\t1\nb\t2\n\\.\n", OK, OK),
+            (postgres + rows + "--\n-- Data for Name: other; Type: TABLE DATA\n", OK, OK),
+            (mysql + "LOCK TABLES keyv WRITE;\n" + rows + "UNLOCK TABLES;\n", OK, OK),
+            (SQLITE + rows + "CREATE TABLE other(a);\n", OK, OK),
+            (postgres + rows, OK, LOCAL),
+            (SQLITE + rows, LOCAL, LOCAL),
+        ):
+            for strategy, code in (("merge", merges), ("replace", replaces)):
+                with self.subTest(text=text, strategy=strategy):
+                    self.copy.call("FLUSHALL")
+                    result = self.run_cli("import", "--strategy", strategy, "--yes", "--json",
+                                          stdin=text.encode(), expect=code)  # fmt: skip
+                    self.assertIn("truncated", result.err)
+                    self.assertEqual(self.values(), {} if code else {"a": b"1", "b": b"2"})
+                    route = f"/api/v1/import?project=default&strategy={strategy}"
+                    status, _, answer = api.raw("POST", route, text.encode())
+                    self.assertEqual(status, 400 if code else 200, answer)
+                    for report in () if code else (result.out, answer):
+                        self.assertTrue(json.loads(report)["may_be_truncated"])
+
+    def test_keys_beyond_the_checked_ones_are_imported(self):
+        deno = FILES["Deno JSON"].text(FILES["Deno JSON"].keys)
+        plain = FILES["lines"].text(range(20_001))
+        for text, words, count, advice in (
+            (deno, ("--max-keys", 1), 3, "raise --max-keys"),
+            (plain + deno, ("--dry-run",), 20_004, "first line"),
+            (deno + plain, ("--dry-run",), 20_004, None),
+        ):
+            result = self.run_cli("import", "--json", "--format=lines", *words, stdin=text.encode())
+            report = json.loads(result.out)
+            self.assertEqual(report.get("imported", report.get("checked")), count)
+            self.assertEqual("may_have_conflicts" in report, advice is not None)
+            self.assertIn(advice or "", result.err)
 
     @big
-    def test_the_api_limits_the_checked_keys(self):
-        keys = [f'["u",{i}]' for i in range(800_000)]
+    def test_the_api_accepts_keys_beyond_the_checked_ones(self):
+        keys = [f'["u",{i}]' for i in range(800_001)]
         api, route = Api(self.cluster[1]), "/api/v1/import?project=default&dry_run=1"
-        for first, expected in (('["u",-1]', 200), ('["u"]', 400)):
-            data = FILES["Deno JSON"].text([first, *keys]).encode()
-            status, _, answer = api.raw("POST", route, data)
-            self.assertEqual(status, expected, answer)
-        self.assertIn(b"use invoke-kv import", answer)
+        status, _, answer = api.raw("POST", route, FILES["Deno JSON"].text([*keys, '["u"]']).encode())
+        self.assertEqual(status, 200, answer)
+        report = json.loads(answer)
+        self.assertEqual((report["keys"], report["may_have_conflicts"]), (800_002, True))
 
 
 class ServerTest(SourceTest):
@@ -275,10 +304,10 @@ class ServerTest(SourceTest):
     def test_conflicts_are_found_with_a_narrow_acl(self):
         self.start_source()
         self.source.call("MSET", "app:k", '{"value":1}', "app::app:k", '{"value":2}')
-        self.source.call("ACL", "SETUSER", "default", "resetkeys", "~app:*")
+        self.source.call("ACL", "SETUSER", "default", "resetkeys", "~app:*", "-type")
         self.assertEqual(self.tally(self.redis.url, ONCE, *PREFIXES, expect=NO), [0, 0, 0, 2])
-        self.source.call("ACL", "SETUSER", "default", "-type")
-        self.assertIn("TYPE", self.run_import(self.redis.url, *PREFIXES, expect=UNREACHABLE)[1])
+        self.source.call("DEL", "app:k")
+        self.assertEqual(self.tally(self.redis.url, ONCE, *PREFIXES), [1, 0, 0, 0])
 
     @asan
     def test_compare_converts_like_the_import(self):
@@ -342,6 +371,16 @@ class ReplicaTest(SourceTest):
         next(line for line in process.stderr if line.startswith(b"waiting for the replica"))
         self.redis.client().call("CONFIG", "SET", "repl-timeout", 1)
         self.assertIn("cut off", self.finish(process, NO)[1])
+
+    @big
+    def test_a_primary_that_rarely_pings(self):
+        self.start_replica("--repl-timeout", "7200")
+        self.source.call("CONFIG", "SET", "repl-ping-replica-period", 3600)
+        self.write_to_primary("SET", "k", 1)
+        result = self.run_cli("import", self.redis.url, ONCE, timeout_s=120)
+        self.assertIn("has not heard from its primary", result.err)
+        self.assertNotIn("all keys", result.err)
+        self.assertEqual(self.values(), {"k": b"1"})
 
     def test_a_server_that_hides_its_link(self):
         self.start_replica()

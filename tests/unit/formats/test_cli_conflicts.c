@@ -6,7 +6,7 @@
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 
-static enum origins_result add(struct origins *origins, uint64_t number, uint32_t form) {
+static bool add(struct origins *origins, uint64_t number, uint32_t form) {
     return origins_add(origins, 0, SLICE_U64(number), form);
 }
 
@@ -14,28 +14,42 @@ TEST(only_another_form_of_a_name_is_a_conflict) {
     enum { KEYS = 100000 };
     struct origins origins = {.keys_max = KEYS + 1};
     for (uint64_t i = 0; i < KEYS; i++) {
-        assert_int_equal(add(&origins, i, 1 + i % 2), ORIGINS_ACCEPTED);
+        assert_true(add(&origins, i, 1 + i % 2));
     }
     for (uint64_t i = 0; i < KEYS; i++) {
-        assert_int_equal(add(&origins, i, 2 - i % 2), ORIGINS_CONFLICT);
-        assert_int_equal(add(&origins, i, 1 + i % 2), ORIGINS_ACCEPTED);
+        assert_false(add(&origins, i, 2 - i % 2));
+        assert_true(add(&origins, i, 1 + i % 2));
     }
     assert_true(origins.memory_bytes <= (size_t)KEYS * ORIGINS_BYTES_PER_KEY);
-    assert_int_equal(origins_add(&origins, 1, SLICE_U64(0), 2), ORIGINS_ACCEPTED);
-    assert_int_equal(add(&origins, KEYS, 1), ORIGINS_FULL);
+    assert_true(origins_add(&origins, 1, SLICE_U64(0), 2));
+    assert_false(origins.may_miss_conflicts);
     origins_free(&origins);
 }
 
-TEST(a_single_form_has_no_limit) {
+TEST(a_full_table_accepts_keys_and_reports_what_it_cannot_check) {
+    enum { KEYS = 50000 };
     for (uint32_t form = KEY_FORM_VERBATIM; form <= 1; form++) {
         struct origins origins = {.keys_max = form == KEY_FORM_VERBATIM ? UINT64_MAX : 10};
-        for (uint64_t i = 0; i < 50000; i++) {
-            assert_int_equal(add(&origins, i, form), ORIGINS_ACCEPTED);
+        for (uint64_t i = 0; i < KEYS; i++) {
+            assert_true(add(&origins, i, form));
         }
-        assert_int_equal(origins.memory_bytes, 0);
-        assert_int_equal(add(&origins, 0, 2),
-                         form == KEY_FORM_VERBATIM ? ORIGINS_LATE_FORM : ORIGINS_FULL);
+        assert_true(origins.memory_bytes <= (size_t)512 * 1024);
+        assert_false(add(&origins, 0, 2));
+        assert_false(origins.may_miss_conflicts);
+        assert_true(add(&origins, KEYS - 1, 2));
+        assert_true(origins.may_miss_conflicts);
         origins_free(&origins);
+    }
+}
+
+TEST(a_freed_table_reports_what_it_cannot_check) {
+    for (uint32_t second_form = 1; second_form <= 2; second_form++) {
+        struct origins origins = {.keys_max = 10};
+        assert_true(add(&origins, 0, 1) && add(&origins, 1, second_form));
+        origins_give_up(&origins);
+        assert_true(add(&origins, 1, 1));
+        assert_int_equal(origins.may_miss_conflicts, second_form != 1);
+        assert_int_equal(origins.memory_bytes, 0);
     }
 }
 

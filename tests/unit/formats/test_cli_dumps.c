@@ -145,22 +145,45 @@ TEST(dumps_of_mysql) {
     check(by_dbeaver, TABLE_NONE, "a=it's@0;b={\"value\":\"a\\\"b\"}@0;c=C:\\d@0;");
 }
 
-/* Once a dump has a row, it is refused wherever it is cut before its end marker. */
-TEST(a_truncated_dump_is_refused) {
-    static const char *const dumps[] = {by_sqlite, by_phpmyadmin,
-                                        "--\n-- PostgreSQL database dump\n--\n"
-                                        "INSERT INTO keyv VALUES ('a', '\n-- PostgreSQL database "
-                                        "dump complete\nCOMMIT;');\nBEGIN;\nCOMMIT;\n"
-                                        "-- PostgreSQL database dump complete\n"};
-    char out[OUT];
-    for (size_t i = 0; i < sizeof dumps / sizeof dumps[0]; i++) {
-        size_t whole = strlen(dumps[i]) - 1; /* The last line break is optional. */
-        for (size_t size = 1; size <= whole; size++) {
-            read_file(slice_make(dumps[i], size), &(struct way){.table = TABLE_SQL, .piece = 7},
-                      out);
-            assert_int_equal(strstr(out, "line ") != NULL, size < whole);
-        }
+/* Returns the number of rows that a replacement reads from a dump, or -1 if it refuses the dump. */
+static int count_replacing_rows(struct slice dump) {
+    struct source source = {dump, 7};
+    struct entries entries;
+    struct entry entry;
+    struct error error = {0};
+    enum error_code code = ERROR_NONE;
+    entries_init(&entries, ENTRIES_TABLE, read_source, &source);
+    entries.table.format = TABLE_SQL;
+    entries.table.replaces = true;
+    for (bool found = true; found && code == ERROR_NONE;) {
+        code = entries_next(&entries, &entry, &found, &error);
     }
+    int count = code == ERROR_NONE ? (int)entries.count : -1;
+    entries_free(&entries);
+    return count;
+}
+
+/* Wherever a dump is cut, a replacement either gets both of its rows or is refused. */
+TEST(a_truncated_dump_never_replaces_with_fewer_rows) {
+    static const char *const dumps[] = {
+        by_sqlite, by_phpmyadmin,
+        "--\n-- PostgreSQL database dump\n--\n-- Data for Name: keyv\n"
+        "INSERT INTO keyv VALUES ('a', '\n-- PostgreSQL database dump complete\nCOMMIT;');\n"
+        "INSERT INTO keyv VALUES ('b', '');\n-- PostgreSQL database dump complete\n",
+        "-- PostgreSQL database dump\nCOPY keyv (key, value) FROM stdin;\na\t1\nb\t2\n\\.\n",
+        "-- MySQL dump 10.13\nLOCK TABLES `keyv` WRITE;\n/*!40000 ALTER TABLE `keyv` */;\n"
+        "INSERT INTO `keyv` VALUES ('a','1');\nINSERT INTO `keyv` VALUES ('b','2');\n"
+        "UNLOCK TABLES;\n"};
+    for (size_t i = 0; i < sizeof dumps / sizeof dumps[0]; i++) {
+        for (size_t size = 1; size < strlen(dumps[i]); size++) {
+            int count = count_replacing_rows(slice_make(dumps[i], size));
+            assert_true(count == -1 || count == 2);
+        }
+        assert_int_equal(count_replacing_rows(slice_of(dumps[i])), 2);
+    }
+    assert_int_equal(
+        count_replacing_rows(slice_of("BEGIN;\nINSERT INTO keyv VALUES (1,2);\nCOMMIT;\nBEGIN;\n")),
+        -1);
 }
 
 TEST(a_backslash_is_read_as_its_writer_meant_it) {
