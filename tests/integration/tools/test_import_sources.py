@@ -217,10 +217,25 @@ class FileTest(SourceTest):
     def test_the_api_accepts_keys_beyond_the_checked_ones(self):
         keys = [f'["u",{i}]' for i in range(800_001)]
         api, route = Api(self.cluster[1]), "/api/v1/import?project=default&dry_run=1"
-        status, _, answer = api.raw("POST", route, FILES["Deno JSON"].text([*keys, '["u"]']).encode())
+        data = FILES["Deno JSON"].text([*keys, '["u"]']).encode()
+        status, _, answer = api.raw("POST", route, data)
         self.assertEqual(status, 200, answer)
         report = json.loads(answer)
         self.assertEqual((report["keys"], report["may_have_conflicts"]), (800_002, True))
+
+    @big
+    def test_the_api_imports_without_memory_for_the_check(self):
+        api, replies = Api(self.start_cluster(1, max_value=1 << 20)[1]), []
+        route = "/api/v1/import?project=default&dry_run=1"
+        data = FILES["Deno JSON"].text(['["u"]', *(f'["u",{i}]' for i in range(500_000))]).encode()
+
+        def interleave():  # The project's budget has room for only one table of this size.
+            yield data
+            replies.append(api.raw("POST", route, data))
+
+        replies.append(api.raw("POST", route, interleave()))
+        self.assertEqual([status for status, _, _ in replies], [200, 200], replies)
+        self.assertTrue(any(b"may_have_conflicts" in answer for _, _, answer in replies))
 
 
 class ServerTest(SourceTest):
