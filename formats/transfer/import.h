@@ -10,6 +10,7 @@
 #include "formats/keyv.h"
 #include "formats/transfer/evictions.h"
 #include "formats/transfer/loader.h"
+#include "formats/transfer/origins.h"
 #include "formats/transfer/stage.h"
 #include "formats/transfer/tally.h"
 
@@ -68,6 +69,7 @@ static inline void import_row_release(struct import_row *row) {
 enum import_refusal {
     IMPORT_SYNTAX,             /* the message is the parser's; see entries.window.resume */
     IMPORT_NOT_KEYV,           /* has no message */
+    IMPORT_CONFLICT,           /* the message names the key that two source keys map to */
     IMPORT_QUOTA,              /* predicted by a dry run; has no message */
     IMPORT_TRIAL_WRITE_FAILED, /* an error reply before a replacement, which has changed nothing */
     IMPORT_REPLY               /* the message is the server's error reply */
@@ -108,6 +110,7 @@ struct importer {
     size_t queue_bytes_max;
     size_t transaction_bytes_max; /* a larger row is sent alone */
     size_t seen_bytes_max;        /* beyond it, a dry run may charge a repeated key twice */
+    struct origins origins;       /* the caller sets its keys_max */
 
     struct text_input text;
     struct entries entries;
@@ -144,6 +147,10 @@ void importer_free(struct importer *importer);
 void importer_use_stage(struct importer *importer, bool overdraws);
 /* Counts the keys that were read. Refused rows are left out, because the caller reports them. */
 struct import_tally importer_tally(const struct importer *importer);
+/* Returns the closing line that an SQL dump has been accepted without, or NULL. */
+const char *importer_missing_marker(const struct importer *importer);
+/* Adds the checks that a finished import could not complete to an open JSON object. */
+void importer_put_doubts(const struct importer *importer, struct buffer *out);
 /* Returns NULL if the keys that were read may replace those of the project, and otherwise a phrase
  * that follows the file's name. */
 const char *importer_check_replacement(const struct importer *importer, char text[TALLY_TEXT_SIZE]);

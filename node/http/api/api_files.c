@@ -11,9 +11,12 @@
 
 enum {
     SEEN_KEYS_BYTES = 1024 * 1024,
-    REFUSED_MAX = 1000, /* rows that a dry run lists */
-    SUMMARIZED_MAX = 3, /* those that its error message repeats */
-    ESCAPED_MAX = 6     /* the longest JSON escape of one byte */
+    /* The table that detects conflicts among these keys takes 12 MiB of the project's budget. */
+    CHECKED_KEYS_MAX = 800000,
+    UNRESERVED_TABLE_BYTES = 512 * 1024, /* that table's size for a file without converted keys */
+    REFUSED_MAX = 1000,                  /* rows that a dry run lists */
+    SUMMARIZED_MAX = 3,                  /* those that its error message repeats */
+    ESCAPED_MAX = 6                      /* the longest JSON escape of one byte */
 };
 
 /* Converts a handler's result to that of an engine callback. */
@@ -144,14 +147,25 @@ struct import {
     struct buffer summary; /* its error reply: a code, a space and the first few refusals */
 };
 
-/* The parser buffers a whole entry, so its buffer counts toward the budget for request bodies. */
+static bool reserve_memory(struct import *import) {
+    struct http_connection *connection = import->exchange->connection;
+    size_t table_bytes = import->importer.origins.memory_bytes;
+    uint64_t wanted = import->importer.entries.window.bytes.size +
+                      (table_bytes > UNRESERVED_TABLE_BYTES ? table_bytes : 0);
+    return wanted <= connection->held || http_reserve_memory(connection, wanted - connection->held);
+}
+
+/* The parser's buffer, which holds a whole entry, and the table that detects conflicts count toward
+ * the budget for request bodies. If both do not fit, the import continues without the table. */
 static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct import *import = data;
-    struct http_connection *connection = import->exchange->connection;
-    uint64_t wanted = import->importer.entries.window.bytes.size;
-    import->is_out_of_memory =
-        wanted > connection->held && !http_reserve_memory(connection, wanted - connection->held);
-    return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
+    bool fits = reserve_memory(import);
+    if (!fits && import->importer.origins.memory_bytes > UNRESERVED_TABLE_BYTES) {
+        origins_give_up(&import->importer.origins);
+        fits = reserve_memory(import);
+    }
+    import->is_out_of_memory = !fits;
+    return fits ? http_read_body(import->exchange, buffer, size) : -1;
 }
 
 /* A failed import may have requests in flight, so it cannot count the evictions. */
@@ -248,10 +262,20 @@ static bool report_parse_error(struct import *import, uint64_t line, struct slic
            (import->importer.entries.window.resume != RESUME_NEVER || fail_dry_run(import, false));
 }
 
+static bool report_conflict(struct import *import, uint64_t line, struct slice error) {
+    char message[ERROR_MESSAGE_SIZE];
+    slice_to_text(error, message, sizeof message);
+    return import->importer.is_dry ? refuse_row(import, line, "ERR", message)
+                                   : fail_import(import, line, message);
+}
+
 /* IMPORT_NOT_KEYV cannot occur, because this route never unwraps Keyv's values. */
 static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
                           struct slice message) {
     struct import *import = data;
+    if (cause == IMPORT_CONFLICT) {
+        return to_code(report_conflict(import, line, message));
+    }
     if (cause == IMPORT_QUOTA) {
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
@@ -417,6 +441,7 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     json_put_bool(out, "stored", !importer->is_dry);
     const struct import_tally tally = importer_tally(importer);
     import_tally_put(&tally, out);
+    importer_put_doubts(importer, out);
     put_skipped_columns(&importer->entries.table.columns.others, out);
     if (importer->entries.n_torn > 0) {
         json_put_unsigned(out, "torn", importer->entries.n_torn);
@@ -502,7 +527,8 @@ static bool import_keys(struct exchange *exchange) {
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
                                             exchange->http->max_value + IMPORT_TRANSACTION_BYTES,
-                                        .seen_bytes_max = SEEN_KEYS_BYTES};
+                                        .seen_bytes_max = SEEN_KEYS_BYTES,
+                                        .origins.keys_max = CHECKED_KEYS_MAX};
     import.importer.consent.allows_empty = api_param(exchange, "allow_empty")->number == 1;
     char *format = copy_parameter(exchange, "format"); /* the route has validated it */
     char *encoding = copy_parameter(exchange, "encoding");
@@ -533,6 +559,9 @@ static const struct api_field import_response[] = {
     API_FIELD("bytes_to_evict", NUMBER, "size of the keys that will be evicted to fit the quota"),
     API_FIELD("may_lack_keys", FLAG,
               "whether imported keys may be evicted; the status is then 507"),
+    API_FIELD("may_be_truncated", FLAG, "whether an SQL dump lacks its closing line"),
+    API_FIELD("may_have_conflicts", FLAG,
+              "whether the file had too many keys to check all of them for conflicts"),
     API_FIELD("converted", NUMBER,
               "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};
