@@ -31,7 +31,7 @@ pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
 pkg_check_modules(RAFT REQUIRED IMPORTED_TARGET raft>=0.22)
 # raft/core/libraft.c writes private fields, whose meaning can change in any version.
 set(IKV_TESTED_RAFT 0.22.1)
-if(NOT RAFT_VERSION IN_LIST IKV_TESTED_RAFT)
+if(NOT RAFT_VERSION STREQUAL IKV_TESTED_RAFT)
   message(FATAL_ERROR "libraft ${RAFT_VERSION} is not tested with invoke-kv; install ${IKV_TESTED_RAFT}")
 endif()
 pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)

@@ -37,6 +37,7 @@
 #include "node/server/server.h"
 #include "node/sessions/auth/credentials.h"
 #include "protocol/slot.h"
+#include "raft/core/libraft_check.h"
 
 /* --- files for this user alone ---------------------------------------------------------------- */
 
@@ -591,7 +592,8 @@ static int run(struct config *config) {
              crash_build_id(), config->node_id, config->cluster, config->data_dir);
     config_warn_loopback_names(config);
     config_warn_memory(config);
-    if (descriptors_ensure_limit(config, &error) != ERROR_NONE ||
+    if (libraft_check(&error) != ERROR_NONE ||
+        descriptors_ensure_limit(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
         say_error("cannot start", "reason=%s", redact(error.message).text);
         /* Nothing was promised to anybody yet: threads and files end with the process. */

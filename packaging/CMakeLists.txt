@@ -79,7 +79,9 @@ set(CPACK_COMPONENT_CLIENT_GROUP dev)
 
 set(CPACK_DEBIAN_MAIN_PACKAGE_NAME invoke-kv)
 set(CPACK_DEBIAN_MAIN_PACKAGE_SECTION database)
-set(CPACK_DEBIAN_MAIN_PACKAGE_DEPENDS "systemd | systemd-standalone-sysusers")
+# The upper bound admits Debian's revisions of the tested libraft, but no snapshot such as 0.22.1+git20251204.
+set(CPACK_DEBIAN_MAIN_PACKAGE_DEPENDS
+    "systemd | systemd-standalone-sysusers, libraft0 (>= ${IKV_TESTED_RAFT}), libraft0 (<< ${IKV_TESTED_RAFT}+)")
 # upgrade.yml reads the feature level to decide whether a cluster can be downgraded to this release.
 if(IKV_NEXT_RELEASE)
   file(STRINGS ${PROJECT_SOURCE_DIR}/tests/next/release.c level REGEX "^#define RELEASE_LEVEL ")
