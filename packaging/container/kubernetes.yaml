@@ -106,6 +106,10 @@ spec:
                 1 kv-0.kv-nodes:7101 kv-0.kv-nodes:7201,
                 2 kv-1.kv-nodes:7101 kv-1.kv-nodes:7201,
                 3 kv-2.kv-nodes:7101 kv-2.kv-nodes:7201
+            # The node listens on IPv6 too if this address is of that family.
+            - name: KV_POD_IP
+              valueFrom:
+                fieldRef: {fieldPath: status.podIP}
             - {name: INVOKE_KVD_AUTH, value: required}
             - {name: INVOKE_KVD_ADMIN_TOKEN_FILE, value: /etc/invoke-kv/secrets/admin}
             - {name: INVOKE_KVD_HTTP_PUBLIC_URL, value: "http://kv:7301"}

@@ -56,6 +56,7 @@ def values(_engine):
         ("tls.clientSecretName=client", "requires tls.secretName"),
         ("pods=4", "must not exceed"),
         ("config.auth=off", "managed by the chart"),
+        ("config.listen=0.0.0.0:6379", "must be 0.0.0.0:7101 or [::]:7101"),
         ("backup.target=s3://bucket", "require backup.secretName"),
         ("restore.enabled=true", "requires backup.target"),
         ("publicUrl=https://kv.example.org", "requires tls.secretName"),
@@ -63,6 +64,8 @@ def values(_engine):
     ):
         done = attempt("helm", "template", "kv", CHART, "--set", value)
         assert done.returncode != 0 and reason in done.stderr, done
+    text = run("helm", "template", "kv", CHART, "--set=config.peer_listen=[::]:7201")
+    assert 'INVOKE_KVD_PEER_LISTEN, value: "[::]:7201"' in text, text
     settings = "config: {trailing_entries: 10000000, rebalance: no}"
     text = run("helm", "template", "kv", CHART, "--values=-", input=settings)
     assert 'ENTRIES, value: "10000000"' in text and 'REBALANCE, value: "no"' in text, text

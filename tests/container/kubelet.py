@@ -8,6 +8,12 @@ from checks import request, wait_healthy
 from runtime import Spec, output_of
 
 
+def value_of(variable, container):
+    if "value" in variable:
+        return variable["value"]
+    return {"status.podIP": container.address}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+
+
 class Release:
     def __init__(self, engine, objects, secrets):
         self.engine, self.objects, self.secrets = engine, objects, secrets
@@ -59,7 +65,7 @@ class Release:
                 (self.claims[container.name] / "lost+found").mkdir(mode=0o770)
             volumes[claim["metadata"]["name"]] = self.claims[container.name]
         container.spec = Spec(
-            environment={item["name"]: item["value"] for item in definition["env"]},
+            environment={item["name"]: value_of(item, container) for item in definition["env"]},
             user=f"{security['runAsUser']}:{security['runAsGroup']}",
             command=definition.get("command"),
             mounts=[

@@ -84,6 +84,23 @@ def manifest(engine):
     check_quorum_recovery(release)
 
 
+def ipv6(engine):
+    """kubernetes.yaml and the plain image form a cluster on an IPv6 network"""
+    engine.is_ipv6 = True
+    release = Release(engine, parse(MANIFEST.read_text()), {"kv-secrets": {"admin": ADMIN}})
+    first, second, _ = release.create_missing_pods()
+    # Some network plugins add an IPv4 address for outgoing connections.
+    run("ip", "-n", first.address, "address", "add", "169.254.172.2/22", "dev", "eth0")
+    # A container engine does not set this variable.
+    del second.spec.environment["KV_POD_IP"]
+    for pod in release.pods:
+        pod.start()
+    release.wait()
+    check_service(release)
+    for pod in release.pods:
+        output_of(pod.execute("invoke-kv-ready"))
+
+
 def run_manual(directory, start):
     manual = (ROOT / "docs/kubernetes.md").read_text()
     (commands,) = re.findall(rf"(?ms)^    {start}.*?(?=^    kubectl)", manual)

@@ -23,6 +23,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PREVIOUS_RELEASE = "80b680d4"
 NETWORK = "10.94.7"
 HOST = f"{NETWORK}.254"
+NETWORK_6 = "fd94:7:"
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 STARTED = time.monotonic()
 
@@ -73,6 +74,7 @@ def isolate_network():
     run("ip", "link", "set", "lo", "up")
     run("ip", "link", "add", "br0", "address", "02:00:00:00:00:01", "up", "type", "bridge")
     run("ip", "address", "add", f"{HOST}/24", "dev", "br0")
+    run("ip", "address", "add", f"{NETWORK_6}:254/64", "dev", "br0", "nodad")
 
 
 class PublishedPort(socketserver.ThreadingTCPServer):
@@ -203,6 +205,7 @@ class Engine(contextlib.ExitStack):
         self.image = image
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=directory)))
         self.containers = []
+        self.is_ipv6 = False  # whether new containers get an IPv6 address instead of an IPv4 one
         self.hosts = self.directory / "hosts"
         self.hosts.write_text("127.0.0.1 localhost\n")
         self.hosts.chmod(0o644)
@@ -216,12 +219,14 @@ class Engine(contextlib.ExitStack):
     def create(self, name, *dns_names):
         number = len(self.containers) + 1
         address, link = f"{NETWORK}.{number}", f"veth{number}"
+        address = f"{NETWORK_6}:{number}" if self.is_ipv6 else address
+        prefix = "64 nodad" if self.is_ipv6 else "24"
         run("ip", "netns", "add", address)
         self.callback(run, "ip", "netns", "delete", address)
         peer = ("peer", "name", "eth0", "address", f"02:00:00:00:01:{number:02x}", "netns", address)
         run("ip", "link", "add", link, "master", "br0", "up", "type", "veth", *peer)
         self.callback(run, "ip", "link", "delete", link)
-        setup = f"address add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n"
+        setup = f"address add {address}/{prefix} dev eth0\nlink set eth0 up\nlink set lo up\n"
         run("ip", "-n", address, "-batch", "-", input=setup)
         with open(self.hosts, "a", encoding="ascii") as hosts:
             hosts.writelines(f"{address} {dns_name}\n" for dns_name in dns_names)

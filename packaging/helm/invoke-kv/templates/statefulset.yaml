@@ -52,6 +52,10 @@ spec:
                 {{- $host := printf "%s-%d.%s-nodes" $name . $name }}
                 {{ add1 . }} {{ $host }}:7101 {{ $host }}:7201
                 {{- end }}
+            # The node listens on IPv6 too if this address is of that family.
+            - name: KV_POD_IP
+              valueFrom:
+                fieldRef: {fieldPath: status.podIP}
             - {name: INVOKE_KVD_AUTH, value: required}
             - {name: INVOKE_KVD_ADMIN_TOKEN_FILE, value: /etc/invoke-kv/secrets/admin}
             - {name: INVOKE_KVD_HTTP_PUBLIC_URL, value: {{ .Values.publicUrl | default (printf "%s://%s:7301" (lower $scheme) $name) | quote }}}

@@ -30,9 +30,16 @@
 {{- if (.Values.podLabels).app }}
 {{- fail "podLabels.app is managed by the chart and cannot be set" }}
 {{- end }}
-{{- range splitList " " "node node_id data_dir listen peer_listen http_listen http_public_url auth admin_token_file insecure_listen tls tls_cert tls_key peer_tls peer_tls_cert peer_tls_key peer_tls_ca" }}
+{{- range splitList " " "node node_id data_dir http_public_url auth admin_token_file insecure_listen tls tls_cert tls_key peer_tls peer_tls_cert peer_tls_key peer_tls_ca" }}
 {{- if hasKey $.Values.config . }}
 {{- fail (printf "config.%s is managed by the chart and cannot be set" .) }}
+{{- end }}
+{{- end }}
+{{- /* The Services and probes rely on these ports, and the pods share one configuration. */}}
+{{- range $key, $port := dict "listen" 7101 "peer_listen" 7201 "http_listen" 7301 }}
+{{- $allowed := list (printf "0.0.0.0:%d" $port) (printf "[::]:%d" $port) }}
+{{- if and (hasKey $.Values.config $key) (not (has (get $.Values.config $key) $allowed)) }}
+{{- fail (printf "config.%s must be %s" $key (join " or " $allowed)) }}
 {{- end }}
 {{- end }}
 {{- /* `lookup` finds nothing in `helm template`. */}}
