@@ -575,7 +575,8 @@ const char *config_key_name(enum config_key key) {
 void config_describe(struct buffer *out) {
     static const char *const counts[] = {[AT_START] = "",
                                          [AT_RELOAD] = "; reloaded on SIGHUP",
-                                         [AT_FOUNDING] = "; cannot be changed after bootstrap"};
+                                         [AT_FOUNDING] = "; cannot be changed after bootstrap",
+                                         [AT_EMPTY_START] = ""};
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         const struct key_spec *spec = &key_specs[i];
         char range[128];

@@ -65,8 +65,9 @@ enum config_auth { CONFIG_AUTH_OFF, CONFIG_AUTH_REQUIRED };
  * determines whether clients must present a certificate. */
 enum config_tls { CONFIG_TLS_OFF, CONFIG_TLS_OPTIONAL, CONFIG_TLS_REQUIRED };
 
-/* When a changed value takes effect. AT_FOUNDING values are fixed at bootstrap. */
-enum config_apply_time { AT_START, AT_RELOAD, AT_FOUNDING };
+/* When a changed value takes effect. AT_FOUNDING values are fixed at bootstrap, and AT_EMPTY_START
+ * values matter only to a node that starts with an empty data directory. */
+enum config_apply_time { AT_START, AT_RELOAD, AT_FOUNDING, AT_EMPTY_START };
 
 /* CONFIG_KEY_max_value and the like, in the order of keys.def. */
 enum config_key {

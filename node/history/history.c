@@ -224,6 +224,15 @@ static struct series *series_of(struct history *history, uint64_t node) {
     return oldest;
 }
 
+unsigned history_level(const struct history *history) {
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        if (history->series[i].node == history->self) {
+            return history->series[i].seen.level;
+        }
+    }
+    return 0;
+}
+
 struct history *history_open(uint64_t self) {
     struct history *history = mem_zalloc(1, sizeof *history);
     history->self = self;

@@ -49,6 +49,8 @@ void history_record_report(struct history *history, uint64_t node, struct slice 
                            struct history_time time);
 /* Marks nodes that have stopped reporting as down. Call it about once per second. */
 void history_tick(struct history *history, struct history_time time);
+/* Returns the highest feature level that this node has reported, in any run, or 0. */
+unsigned history_level(const struct history *history);
 
 /* Appends the unsaved ranges of the file, each as u64 offset, u32 size and data. */
 void history_take_changes(struct history *history, struct buffer *out);

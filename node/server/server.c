@@ -212,6 +212,7 @@ static void make_telemetry(struct server *server) {
     server->memory_monitor =
         memory_monitor_new(&server->local, server->router, &server->sessions, server->client_log);
     server->recorder = recorder_new(&server->local);
+    upgrade_set_announced_level(server->upgrade, recorder_level(server->recorder));
     server->health =
         health_new(&server->local, server->registry, &server->sessions, server->recorder);
     server->collector = collector_new(&server->local, server->shards, server->registry,
@@ -501,10 +502,14 @@ static void reload_credentials(struct server *server) {
 }
 
 /* Logs the changed settings that a reload does not apply. */
-static void log_unapplied(const struct config *config, const struct config *fresh) {
+static void log_unapplied(const struct server *server, const struct config *fresh) {
+    const struct config *config = server->local.config;
     struct buffer later = {0};
     struct buffer never = {0};
     config_write_changes(config, fresh, AT_START, &later);
+    if (server->local.identity.cluster_id == 0) {
+        config_write_changes(config, fresh, AT_EMPTY_START, &later);
+    }
     config_write_changes(config, fresh, AT_FOUNDING, &never);
     if (later.size > 0) {
         say_info("changed settings require a restart", "keys=%.*s", (int)later.size,
@@ -527,7 +532,7 @@ void server_reload(struct server *server, const struct config *fresh) {
     }
     notify_reloading(&server->notify, clock_monotonic_us());
     admission_reload(server->admission, fresh);
-    log_unapplied(server->local.config, fresh);
+    log_unapplied(server, fresh);
     if (tls_files_load(&files, server->local.config, &error) != ERROR_NONE) {
         say_error("certificates not reloaded, the old ones stay in use", "reason=%s",
                   error.message);

@@ -15,6 +15,7 @@ struct recorder {
     struct local_path path;
     struct history *history;
     uint64_t saved_ms;
+    unsigned saved_level; /* a new level is saved at once, so that a restart does not announce it */
     bool has_failed;
     bool is_writing; /* meanwhile, the thread pool owns the fields below */
     struct buffer changes;
@@ -36,7 +37,12 @@ struct recorder *recorder_new(struct local_node *local) {
         history_load(recorder->history, buffer_slice(&file));
         buffer_free(&file);
     }
+    recorder->saved_level = recorder_level(recorder);
     return recorder;
+}
+
+unsigned recorder_level(const struct recorder *recorder) {
+    return history_level(recorder->history);
 }
 
 void recorder_free(struct recorder *recorder) {
@@ -81,6 +87,7 @@ void recorder_save(struct recorder *recorder) {
     if (!recorder->is_writing) {
         recorder->is_writing = true;
         recorder->saved_ms = clock_monotonic_ms();
+        recorder->saved_level = recorder_level(recorder);
         history_take_changes(recorder->history, &recorder->changes);
         local_offload(recorder->local, write_on_pool, on_written, recorder);
     }
@@ -91,7 +98,8 @@ void recorder_on_report(struct recorder *recorder, uint64_t node, struct slice r
     history_record_report(recorder->history, node, report, time);
     if (node == recorder->local->id) {
         history_tick(recorder->history, time);
-        if (time.now_ms >= recorder->saved_ms + SAVE_MS) {
+        if (time.now_ms >= recorder->saved_ms + SAVE_MS ||
+            recorder_level(recorder) > recorder->saved_level) {
             recorder_save(recorder);
         }
     }

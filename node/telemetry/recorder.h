@@ -14,6 +14,8 @@ void recorder_free(struct recorder *recorder);
 /* This node's own report also advances the history, and saves it now and then. */
 void recorder_on_report(struct recorder *recorder, uint64_t node, struct slice report);
 void recorder_save(struct recorder *recorder);
+/* See history_level(). */
+unsigned recorder_level(const struct recorder *recorder);
 /* CLUSTER HISTORY; see session_port.write_history. */
 void recorder_query(struct recorder *recorder, const struct history_query *question,
                     struct buffer *out, int version);

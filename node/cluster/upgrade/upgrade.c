@@ -28,8 +28,9 @@ struct upgrade {
     uint64_t saved_ms;   /* the `known_ms` in the file */
     uint64_t requested_until_ms;
     uint64_t bootstrap_until_ms;
-    unsigned logged_level;
-    bool is_writing; /* meanwhile, the thread pool owns `written` */
+    unsigned seen_level;      /* the highest level that this process has used */
+    unsigned announced_level; /* the highest level that an earlier process has logged */
+    bool is_writing;          /* meanwhile, the thread pool owns `written` */
     struct upgrade_timer written;
     struct cluster_mode_keeper keeper;
 };
@@ -84,6 +85,10 @@ struct upgrade *upgrade_new(struct local_node *local, struct shards *shards,
     return upgrade;
 }
 
+void upgrade_set_announced_level(struct upgrade *upgrade, unsigned level) {
+    upgrade->announced_level = level;
+}
+
 const struct upgrade_timer *upgrade_own_timer(const struct upgrade *upgrade) {
     return &upgrade->timer;
 }
@@ -131,7 +136,7 @@ int64_t upgrade_finalizes_in_ms(const struct upgrade *upgrade) {
 
 bool upgrade_is_bootstrapping(const struct upgrade *upgrade) {
     if (!upgrade->local->is_started || upgrade->timer.known_ms != UPGRADE_FOREVER ||
-        upgrade->logged_level >= release_level()) {
+        upgrade->seen_level >= release_level()) {
         return false;
     }
     int64_t rises_ms = upgrade_finalizes_in_ms(upgrade);
@@ -140,7 +145,7 @@ bool upgrade_is_bootstrapping(const struct upgrade *upgrade) {
 
 bool upgrade_is_automatic(const struct upgrade *upgrade) {
     const struct config *config = upgrade->local->config;
-    if (upgrade->timer.known_ms != UPGRADE_FOREVER || upgrade->logged_level >= release_level()) {
+    if (upgrade->timer.known_ms != UPGRADE_FOREVER || upgrade->seen_level >= release_level()) {
         return false;
     }
     for (unsigned i = 0; i < config->n_nodes; i++) {
@@ -158,9 +163,11 @@ static void advance_timer(struct upgrade *upgrade, uint64_t now_ms) {
     unsigned used = locator_level(upgrade->locator);
     uint64_t passed_ms = now_ms - upgrade->counted_ms;
     upgrade->counted_ms = now_ms;
-    if (used > upgrade->logged_level) {
-        say_info("feature level enabled", "feature_level=%u", used);
-        upgrade->logged_level = used;
+    if (used > upgrade->seen_level) {
+        if (used > upgrade->announced_level) {
+            say_info("feature level enabled", "feature_level=%u", used);
+        }
+        upgrade->seen_level = used;
         registry_request_report(upgrade->registry);
     }
     if (used >= release_level()) {

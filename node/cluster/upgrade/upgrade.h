@@ -15,6 +15,9 @@ struct upgrade_timer upgrade_resume_timer(const struct local_node *local);
 struct upgrade *upgrade_new(struct local_node *local, struct shards *shards,
                             struct registry *registry, const struct locator *locator,
                             struct observer *observer, struct upgrade_timer timer);
+/* Keeps the levels up to `level` from being logged as new. A restarted node passes through old
+ * levels again while it replays its log, so the level of its stored state cannot serve here. */
+void upgrade_set_announced_level(struct upgrade *upgrade, unsigned level);
 const struct upgrade_timer *upgrade_own_timer(const struct upgrade *upgrade);
 void upgrade_update(struct upgrade *upgrade, uint64_t now_ms);
 /* Continues what upgrade_update() has begun. Call this on every tick. */

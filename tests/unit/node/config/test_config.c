@@ -622,7 +622,10 @@ TEST(changes_are_told_by_when_they_count) {
     assert_int_equal(names.size, 0);
     assert_int_equal(parse("shards = 4\njoin = yes\nslow_ms = 1000\n" MINIMAL), ERROR_NONE);
     config_write_changes(&config, &fresh, AT_START, &names);
-    assert_true(slice_equal(buffer_slice(&names), slice_of("join,max_connections")));
+    assert_true(slice_equal(buffer_slice(&names), slice_of("max_connections")));
+    names.size = 0;
+    config_write_changes(&config, &fresh, AT_EMPTY_START, &names);
+    assert_true(slice_equal(buffer_slice(&names), slice_of("join")));
     names.size = 0;
     config_write_changes(&config, &fresh, AT_FOUNDING, &names);
     assert_true(slice_equal(buffer_slice(&names), slice_of("shards")));
@@ -693,6 +696,7 @@ static void check_default(const char *row) {
             fail_msg("%s", error.message);
         }
         config_write_changes(&initial, &config, AT_START, &changed);
+        config_write_changes(&initial, &config, AT_EMPTY_START, &changed);
         if (changed.size > 0) {
             fail_msg("the documentation has another default: %s", row);
         }
