@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/plural.h"
+#include "base/utf8.h"
 
 enum {
     CLOCK_STEP_S = 5, /* tolerance for rounding and clock adjustments in start times */
@@ -32,11 +33,28 @@ struct emitter {
     struct mark mark;
 };
 
+/* Text that does not fit ends after a whole word, with an ellipsis. A single word that would take
+ * away more than half of the text, such as a path, is cut between two characters instead. */
+static void copy_shortened(char to[MARK_TEXT_MAX + 1], const char *text) {
+    static const char ellipsis[] = "\xE2\x80\xA6";
+    if (strlen(text) <= MARK_TEXT_MAX) {
+        slice_to_text(slice_of(text), to, MARK_TEXT_MAX + 1);
+        return;
+    }
+    size_t size = utf8_valid_size(slice_make(text, MARK_TEXT_MAX - strlen(ellipsis)));
+    const char *space = memrchr(text, ' ', size + 1);
+    if (space != NULL && space - text >= MARK_TEXT_MAX / 2) {
+        size = (size_t)(space - text);
+    }
+    memcpy(to, text, size);
+    memcpy(to + size, ellipsis, sizeof ellipsis);
+}
+
 static void emit(struct emitter *emitter, enum mark_kind kind, uint64_t value, const char *text) {
     struct mark mark = emitter->mark;
     mark.kind = kind;
     mark.value = value;
-    snprintf(mark.text, sizeof mark.text, "%s", text);
+    copy_shortened(mark.text, text);
     emitter->emit(emitter->data, &mark);
 }
 
@@ -107,8 +125,9 @@ static void compare_backup_failures(struct seen *seen, const struct node_info *i
         char text[sizeof failure->host + sizeof ": " + sizeof failure->reason];
         sums[i] = crc32c(is_archive, failure->host, strlen(failure->host));
         if (!is_known_failure(seen, sums[i])) {
-            snprintf(text, sizeof text, "%s: %s", failure->host, failure->reason);
-            text[MARK_TEXT_MAX] = '\0';
+            struct slice reason = reason_strip_tag(failure->reason);
+            snprintf(text, sizeof text, "%s: %.*s", failure->host, (int)reason.size,
+                     (const char *)reason.data);
             emit(emitter, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
         }
     }

@@ -240,6 +240,9 @@ void health_write_report(const struct health *health, const struct status *statu
     }
     put_shards(status, out);
     put_corruption_times(status, out);
+    if (status->n_shards > 0 && status->shards[0].knows_time) {
+        put_line(out, "wall_clock_ahead_s:%" PRId64, -(status->shards[0].clock_offset_ms / 1000));
+    }
     put_line(out, "console:%s", console);
     buffer_append_slice(out, sections);
     rate_window_write(&health->rate_window, out);

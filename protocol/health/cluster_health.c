@@ -656,12 +656,13 @@ static void check_backup_failures(struct evaluation *evaluation) {
                 continue;
             }
             bool is_same = reason != NULL && strcmp(reason, failure->reason) == 0;
-            bool is_partial = reason_of(failure->reason) == REASON_BACKUP_PARTIAL;
+            enum reason_code cause = reason_of(failure->reason);
+            bool has_cause = cause == REASON_BACKUP_PARTIAL || cause == REASON_BACKUP_CHECK_FAILED;
             bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
             enum reason_code code = is_first ? REASON_FIRST_BACKUP_FAILING : REASON_BACKUP_FAILING;
             REPORT(evaluation, HEALTH_DEGRADED,
                    strcmp(failure->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
-                   .cause = is_partial ? REASON_BACKUP_PARTIAL : REASON_NONE, .name = failure->host,
+                   .cause = has_cause ? cause : REASON_NONE, .name = failure->host,
                    .detail = is_same ? "same reason" : failure->reason);
             reason = failure->reason;
         }
@@ -734,7 +735,57 @@ static void check_certificates(struct evaluation *evaluation) {
 
 /* --- clocks ----------------------------------------------------------------------------------- */
 
-enum { CLOCK_ERROR_LARGE_S = 5 };
+enum {
+    CLOCK_ERROR_LARGE_S = 5,
+    WALL_CLOCKS_DIFFER_S = 60 /* as in the alert InvokeKvWallClocksDiffer */
+};
+
+static bool has_wall_clock(const struct node_info *node) {
+    return node->is_up && node->knows_wall_clock;
+}
+
+static uint64_t distance(int64_t a, int64_t b) {
+    return a > b ? (uint64_t)a - (uint64_t)b : (uint64_t)b - (uint64_t)a;
+}
+
+/* Returns the node with the median clock, or NULL. Of two medians, the one that is closer to
+ * cluster time is more likely to be right. */
+static const struct node_info *find_median_clock(const struct cluster_info *cluster) {
+    const struct node_info *median = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        unsigned n = 0, n_behind = 0, n_ahead = 0;
+        for (unsigned k = 0; k < cluster->n_nodes; k++) {
+            const struct node_info *other = &cluster->nodes[k];
+            if (has_wall_clock(other)) {
+                n++;
+                n_behind += other->wall_clock_ahead_s < node->wall_clock_ahead_s;
+                n_ahead += other->wall_clock_ahead_s > node->wall_clock_ahead_s;
+            }
+        }
+        if (has_wall_clock(node) && 2 * n_behind <= n && 2 * n_ahead <= n &&
+            (median == NULL ||
+             distance(node->wall_clock_ahead_s, 0) < distance(median->wall_clock_ahead_s, 0))) {
+            median = node;
+        }
+    }
+    return median;
+}
+
+/* Cluster time follows the median clock, so one wrong clock causes no offset. It still affects that
+ * host's certificate checks, backup schedule and logs. */
+static void check_wall_clocks(struct evaluation *evaluation) {
+    const struct node_info *median = find_median_clock(evaluation->cluster);
+    for (unsigned i = 0; i < evaluation->cluster->n_nodes && median != NULL; i++) {
+        const struct node_info *node = &evaluation->cluster->nodes[i];
+        uint64_t apart_s = distance(node->wall_clock_ahead_s, median->wall_clock_ahead_s);
+        bool is_ahead = node->wall_clock_ahead_s > median->wall_clock_ahead_s;
+        if (has_wall_clock(node) && apart_s > WALL_CLOCKS_DIFFER_S) {
+            REPORT(evaluation, HEALTH_GOOD, REASON_CLOCK_DIFFERS, .node = node->id,
+                   .seconds = apart_s, .name = is_ahead ? "ahead of" : "behind");
+        }
+    }
+}
 
 /* This is only a warning, because slewing can take days and must not block maintenance. */
 static void check_clocks(struct evaluation *evaluation) {
@@ -797,6 +848,7 @@ static enum health evaluate(const struct cluster_info *cluster,
         check_split(&evaluation);
         check_backups(&evaluation);
         check_certificates(&evaluation);
+        check_wall_clocks(&evaluation);
         check_clocks(&evaluation);
     }
     return evaluation.health;

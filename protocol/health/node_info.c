@@ -183,6 +183,8 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
     } else if (equals_word(name, "unready") && node->n_unready++ == 0) {
         copy_words(node->unready, sizeof node->unready, value);
         node->unready_code = reason_of(node->unready);
+    } else if (equals_word(name, "wall_clock_ahead_s")) {
+        node->knows_wall_clock = number_parse_integer(value, &node->wall_clock_ahead_s);
     } else if (equals_word(name, "outage")) {
         node->can_serve = equals_word(value, "partial");
     } else if (equals_word(name, "draining") && node->n_draining < INFO_NODES) {

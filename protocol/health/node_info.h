@@ -103,6 +103,8 @@ struct node_info {
     uint64_t quarantined_at_ms; /* the latest of any replica since the node started, or 0 */
     uint64_t rebuilt_at_ms;
     uint64_t clock_error_s;
+    bool knows_wall_clock;      /* `wall_clock_ahead_s` was reported */
+    int64_t wall_clock_ahead_s; /* the host's clock minus the cluster time of shard 0 */
     bool disk_is_full;
     bool is_ready;
     bool can_serve;     /* It passes /readyz, although it fails the cluster-wide check. */

@@ -16,6 +16,7 @@
 #include "client/cli/backup/backup_prune.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
+#include "client/cli/backup/target_probe.h"
 #include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
@@ -30,6 +31,7 @@ struct job {
     char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     char verified[BACKUPS_PATH_SIZE]; /* the backup that this run verified, or "" */
     unsigned n_corrupt;               /* existing backups that this run found to be corrupt */
+    bool is_target_usable; /* false if the run failed for a reason that `backup --check` detects */
 };
 
 static int fail(const struct job *job, const struct error *error) {
@@ -380,6 +382,14 @@ static int run_steps(struct job *job, bool *done) {
     return code;
 }
 
+/* The run has already waited for the target, so this does not wait again. */
+static bool passes_probe(const struct job *job) {
+    enum { RETRY_MS = 1000 };
+    struct error error;
+    store_set_retry_timeout(job->store, RETRY_MS);
+    return target_probe(job->store, job->cluster, &error) == NULL;
+}
+
 /* Sets *done if nothing is left to do until the next backup is due. */
 static int run(struct job *job, bool *done) {
     struct cli *cli = job->cli;
@@ -389,6 +399,7 @@ static int run(struct job *job, bool *done) {
     if (code == EXIT_OK) {
         store_set_rate(job->store, job->settings.rate);
         code = run_steps(job, done);
+        job->is_target_usable = code != EXIT_LOCAL_ERROR || cli_interrupted || passes_probe(job);
     }
     store_close(job->store);
     return code;
@@ -412,7 +423,9 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     }
     cli->failure = NULL;
     /* A failure is not cleared while another host is making the backup, which may fail too. */
-    if ((code != EXIT_OK || done) && !cli_interrupted) {
+    if (code != EXIT_OK && !job.is_target_usable && !cli_interrupted) {
+        backup_report_failed_check(cli, failure);
+    } else if ((code != EXIT_OK || done) && !cli_interrupted) {
         backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
@@ -479,4 +492,11 @@ void backup_report_failure(struct cli *cli, const char *task, const char *reason
     char host[HOST_NAME_MAX + 1] = "";
     (void)gethostname(host, sizeof host - 1);
     send_failure(cli, task, host[0] != '\0' ? host : "?", reason);
+}
+
+void backup_report_failed_check(struct cli *cli, const char *failure) {
+    char text[280]; /* nodes truncate a longer report, which would drop its tag */
+    const struct reason reason = {.code = REASON_BACKUP_CHECK_FAILED, .detail = failure};
+    reason_format(&reason, true, text, sizeof text);
+    backup_report_failure(cli, "backup", text);
 }

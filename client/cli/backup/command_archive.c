@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "client/cli/backup/archive_base.h"
 #include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_recheck.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/commands.h"
@@ -47,6 +48,7 @@ struct archiver {
     uint64_t reload_ms;  /* when to reread unchanged settings, or 0 */
     struct source source;
     struct archive_base base;
+    struct backup_recheck recheck;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
     uint32_t writer;
     bool is_active; /* this is the active archiver */
@@ -399,6 +401,11 @@ static void archive_once(struct archiver *archiver, struct source_state *state, 
     if (!source_find_nodes(&archiver->source) || !source_query_state(&archiver->source, state)) {
         report_failure(archiver, "no node is reachable", archiver->source.failure);
         return;
+    }
+    if (archiver->uses_settings_file) {
+        backup_recheck_poll(&archiver->recheck, archiver->cli,
+                            archiver->source.nodes[archiver->source.at], archiver->location,
+                            queried_ms);
     }
     if (!may_write(archiver, state)) {
         return;

@@ -1,7 +1,5 @@
 /* The `backup` command writes to a directory, or to a target with all backups of a cluster. */
-#include <inttypes.h>
 #include <stdio.h>
-#include <sys/random.h>
 
 #include "backup/store/settings.h"
 #include "base/json.h"
@@ -11,14 +9,13 @@
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/backup/backup_verify.h"
+#include "client/cli/backup/target_probe.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
 
 /* --- --check ---------------------------------------------------------------------------------- */
 
 /* --check quickly tests whether backups would work with a new settings file. */
-
-enum { PROBE_FILE_BYTES_MAX = 4096 };
 
 /* Returns advice for errors whose message from the target gives none. */
 static const char *advice_for_error(enum error_code code) {
@@ -32,43 +29,15 @@ static const char *advice_for_error(enum error_code code) {
     }
 }
 
-static int fail(const struct cli *cli, const char *what, const struct error *error) {
-    return cli_fail(cli, EXIT_LOCAL_ERROR, "%s: %s%s", what, error->message,
-                    advice_for_error(error->code));
-}
-
-/* Writes a test file under the backups' prefix, where writes are permitted. Readers of backups
- * ignore its name. */
 static int probe_target(const struct cli *cli, struct store *store, const char *cluster) {
-    char name[BACKUPS_PATH_SIZE];
-    char words[64];
-    uint64_t random = 0;
-    struct buffer read = {0};
     struct error error;
-    if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) {
-        return cli_fail(cli, EXIT_LOCAL_ERROR,
-                        "cannot generate a random name for the test file: getrandom() failed");
-    }
-    snprintf(name, sizeof name, "backups/%s/check-%016" PRIx64, cluster, random);
-    snprintf(words, sizeof words, "invoke-kv write test %016" PRIx64 "\n", ~random);
-    if (store_put(store, name, slice_of(words), &error) != ERROR_NONE) {
-        return fail(cli, "cannot write to the target", &error);
-    }
-    int code = EXIT_OK;
-    if (store_get(store, name, PROBE_FILE_BYTES_MAX, &read, &error) != ERROR_NONE) {
-        code = fail(cli, "cannot read back the test file from the target", &error);
-    } else if (!slice_equal(buffer_slice(&read), slice_of(words))) {
-        code =
-            cli_fail(cli, EXIT_LOCAL_ERROR, "the target returned different data than was written");
-    }
-    if (store_remove(store, name, &error) != ERROR_NONE && code == EXIT_OK) {
-        code = fail(cli, "cannot delete from the target, which retention requires", &error);
-    }
+    const char *step = target_probe(store, cluster, &error);
     if (store_unreclaimed_warning(store) != NULL) {
         cli_note(cli, "invoke-kv: %s", store_unreclaimed_warning(store));
     }
-    buffer_free(&read);
-    return code;
+    return step == NULL ? EXIT_OK
+                        : cli_fail(cli, EXIT_LOCAL_ERROR, "%s: %s%s", step, error.message,
+                                   advice_for_error(error.code));
 }
 
 /* Tests the scratch directory, in which backups are assembled and verified. */
@@ -134,9 +103,10 @@ static int backup_check(struct cli *cli, const char *path) {
         code = check(cli, path, &settings);
     }
     cli->failure = NULL;
-    if (code != EXIT_OK ||
-        settings.target != NULL) { /* the nodes now learn that backups are expected */
-        backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
+    if (code != EXIT_OK) {
+        backup_report_failed_check(cli, failure);
+    } else if (settings.target != NULL) { /* the nodes now learn that backups are expected */
+        backup_report_failure(cli, "backup", NULL);
     }
     backup_settings_free(&settings);
     return code;

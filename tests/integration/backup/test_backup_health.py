@@ -4,11 +4,13 @@ import json
 import os
 import socket
 
+from harness.case import long
 from harness.cli import LOCAL, NO, OK, USAGE
 from harness.cluster import Options
 from harness.fixtures.api import Api
 from harness.fixtures.backup_targets import Places
 from harness.fixtures.metrics import figures
+from harness.remedies import expect_remedy
 from harness.s3 import S3Store
 from harness.wait import require, wait_for
 
@@ -112,6 +114,54 @@ class BackupHealthTest(Places):
         self.assertEqual(archiver.wait(60 * Options.slowdown()), USAGE)
         [problem] = self.problems(cluster)
         self.assertIn("expected a time of day", problem)
+
+    def test_a_run_reports_whether_the_check_detects_its_failure(self):
+        cluster = self.start_cluster(1, shards=1)
+        self.use(cluster)
+
+        def cause():
+            result = self.run_cli("--json", "cluster", "status", expect=NO)
+            [problem] = json.loads(result.text)["details"]
+            return problem.get("cause")
+
+        place = self.path("all")
+        os.mkdir(place)
+        blocker = self.path("all/backups", "")
+        conf = self.configure(target=place)
+        self.timer(conf, expect=LOCAL)
+        self.assertEqual(cause(), "backup_check_failed")
+        os.unlink(blocker)
+        self.run_cli("backup", "--scheduled", conf, "--program", self.path("missing"), expect=LOCAL)
+        self.assertIsNone(cause())
+
+    @long
+    def test_the_archiver_ends_the_report_of_a_repaired_target(self):
+        cluster = self.start_cluster(1, shards=1)
+        self.use(cluster)
+        place = self.path("all")
+        os.mkdir(place)
+        blocker = self.path("all/backups", "")
+        conf = self.configure(target=place)
+        self.run_cli("backup", "--check", conf, expect=LOCAL)
+        expect_remedy(self, cluster, "backup_check_failed")
+        archiver = self.spawn("archive", conf)
+        for line in archiver.stderr:
+            if b"cannot write to the target" in line:
+                break
+        self.assertIn("cannot write to the target", self.problems(cluster)[0])
+        os.unlink(blocker)
+        wait_for(lambda: self.figures(cluster[1])[2] == 0, "the check to be repeated", 60)
+
+        # A check that passes says nothing about a failed verification.
+        archiver.terminate()
+        archiver.communicate(timeout=60 * Options.slowdown())
+        cluster[1].call("CLUSTER", "BACKUP", "TROUBLE", "BACKUP", self.host, "does not verify")
+        archiver = self.spawn("archive", conf)
+        for line in archiver.stderr:
+            if b"archiving cluster" in line:
+                break
+        self.assertIn("does not verify", self.problems(cluster)[0])
+        self.timer(conf, "--now")
 
     def test_another_host_that_proves_one(self):
         """A failure counts until its host succeeds, or a newer backup was proved."""

@@ -97,6 +97,13 @@ class ClockOffsetTest(Archives):
         for node in cluster.nodes:
             walls.set(node, 0)
 
+    def test_status_names_the_one_wrong_clock(self):
+        cluster, walls = self.start_and_step(0, (0, 0, -3 * HOUR_S - 60))
+        expect_remedy(self, cluster, "clock_differs")
+        status = self.succeeds(cluster, "cluster", "status")
+        self.assertIn("the clock of node 3 is 3 hours behind", status)
+        walls.set(cluster[3], 0)
+
     def test_a_full_restart_ends_a_lag_of_hours(self):
         cluster, _ = self.start_and_step(-3 * HOUR_S, (0, 0, 0))
         expect_remedy(self, cluster, "clock_offset")

@@ -92,6 +92,21 @@ TEST_WITH(links, setup, NULL) {
     assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 3 cannot reach node 1\n");
 }
 
+TEST_WITH(a_wrong_clock_is_named, setup, NULL) {
+    says(1, "wall_clock_ahead_s:-7200\r\n");
+    assert_health(HEALTH_GOOD, &health_for_status, ""); /* the others run an earlier release */
+    says(2, "wall_clock_ahead_s:1\r\n");
+    assert_health(HEALTH_GOOD, &health_for_status,
+                  "the clock of node 1 is 2 hours behind the clocks of the other nodes\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+    /* The majority decides, even if cluster time has not followed it yet. */
+    says(3, "wall_clock_ahead_s:-7200\r\n");
+    assert_health(HEALTH_GOOD, &health_for_status,
+                  "the clock of node 2 is 2 hours ahead of the clocks of the other nodes\n");
+    says(2, "wall_clock_ahead_s:-7140\r\n");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
+}
+
 TEST_WITH(node_states, setup, NULL) {
     assert_string_equal(cluster_node_state(&cluster, &nodes[2]), "up");
     nodes[2].is_ready = false;

@@ -288,6 +288,21 @@ TEST_WITH(troubles_of_backups_are_marked_once, setup, teardown) {
     assert_null(strstr(first + 1, "backup_failed"));
 }
 
+#define TEN(text) text text text text text text text text text text
+
+TEST_WITH(long_text_ends_after_a_word_or_a_character, setup, teardown) {
+    struct fixture *f = *state;
+    hear(f, 1, 1, "trouble:backup db-1 " TEN("no space ") "left\r\n");
+    pass(f, 600);
+    hear(f, 1, 1, "trouble:backup db-22 /" TEN("ééééé") "\r\n");
+    pass(f, 600);
+    hear(f, 1, 1, "trouble:backup db-3 denied [backup_check_failed]\r\n");
+    const char *marks = ask(f, 0, HOUR_MS, 0);
+    check_has(marks, "no space no space no…\n");
+    check_has(marks, "éé…\n");
+    check_has(marks, "db-3: denied\n");
+}
+
 /* One that comes and goes leaves room for the marks of others. */
 TEST_WITH(marks_of_one_node_are_bounded, setup, teardown) {
     struct fixture *f = *state;
