@@ -24,7 +24,7 @@ test("events are sentences, and an old repair stays visible", async () => {
         const page = await open(url);
         await sees(page, "Node 1 was delayed for 200 ms in its loop thread. (and 9 earlier)");
         await sees(page, 'Node 1 took 1200 ms to run get for the project <b>"{shard}"</b> command=x.');
-        await sees(page, "Node 3 cannot split a shard (shard 1). The line is trunc…");
+        await sees(page, "Node 3 cannot split a shard (shard 1). The line is…");
         await sees(page, "Node 2 repaired its corrupt replica of shard 1.");
         await sees(page, /node 2 found a corrupt replica; .* node 2 repaired a corrupt replica/);
         assert.equal(await page.getByText(/No incidents|Node 3 became the leader/).count(), 0);

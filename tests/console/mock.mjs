@@ -283,6 +283,18 @@ export class Mock {
         };
     }
 
+    backups() {
+        const now = this.now();
+        const count = this.trouble.kind === "backup_failed" ? 0 : 7;
+        const backups = Array.from({ length: count }, (_, day) => {
+            const begun_ms = now - (5 + 24 * day) * HOUR_MS;
+            const name = `${new Date(begun_ms).toISOString().replace(/[-:]|\.\d+/g, "")}-250e3d4${day}`;
+            return { name, state: "verified", begun_ms, bytes: 2.5e9 - day * 1e7 };
+        });
+        const windows = backups.slice(-1).map(({ begun_ms }) => ({ from_ms: begun_ms, to_ms: now - 30_000 }));
+        return { listed_ms: now - HOUR_MS / 3, total: count, backups, windows };
+    }
+
     history(query) {
         const from_ms = Number(query.get("from"));
         const step_ms = Math.max(10_000, Number(query.get("step")));
@@ -438,6 +450,8 @@ export class Mock {
                 const all = [...this.project(query).keys].map(([key, { value }]) => ({ key, size: value.length, ttl_ms: null, version: 1 }));
                 return { keys: all.sort((one, other) => other.size - one.size).slice(0, 20), seen: all.length, next: null };
             }
+            case "GET backups":
+                return this.backups();
             case "GET history":
                 return this.history(query);
             case "GET projects":

@@ -6,7 +6,8 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { audit, close, sees } from "./browser.mjs";
+import { audit, close, inspectLayouts, open, sees } from "./browser.mjs";
+import { withMock } from "./mock.mjs";
 import { SITUATIONS, within } from "./situations.mjs";
 
 const PICTURES = join(dirname(fileURLToPath(import.meta.url)), "../../build/console");
@@ -58,6 +59,64 @@ test("stale replicas and unknown sizes are shown, and similar problems are group
         await sees(page, "1 similar problem");
         assert.equal(await page.getByRole("cell", { name: "unknown" }).count(), 2);
         assert.deepEqual(await audit(page, "grouped"), []);
+        await close(page);
+    });
+});
+
+test("no node has the hue of an incident or a warning", async () => {
+    await withMock({ nodes: 16 }, async (url) => {
+        const page = await open(url);
+        const keys = page.getByRole("list", { name: "Legend" }).getByText(/^Node/);
+        await keys.nth(15).waitFor();
+        const hues = await keys.evaluateAll((all) => all.map((key) => Number(getComputedStyle(key).getPropertyValue("--hue"))));
+        assert.equal(new Set(hues).size, 16);
+        assert.deepEqual(hues.filter((hue) => hue < 100 || hue > 340), []);
+        await close(page);
+    });
+});
+
+test("a chart's current value leaves out a node that went down during the last point", async () => {
+    await withMock({}, async (url, mock) => {
+        const cluster = mock.cluster();
+        const history = mock.history.bind(mock);
+        const level = (node) => ({ ...node, memory_bytes: node.memory_bytes.map(() => node.id * 100 * 2 ** 20) });
+        mock.cluster = () => cluster;
+        mock.history = (query) => ({ ...history(query), nodes: history(query).nodes.map(level) });
+        const page = await open(url);
+        await sees(page, /Memory \(max\) 300/);
+        cluster.nodes[2].up = false;
+        await sees(page, /Memory \(max\) 200/);
+        await page.getByRole("slider", { name: "Point in time" }).press("ArrowLeft");
+        await sees(page, /Memory \(max\) 300/);
+        await close(page);
+    });
+});
+
+test("the backups and the periods that can be restored are listed", async () => {
+    await withMock({}, async (url, mock) => {
+        const catalog = mock.backups();
+        const at = (day) => Date.UTC(2026, 11, day, 12);
+        catalog.total = 230;
+        catalog.backups[1] = { ...catalog.backups[1], state: "corrupt", begun_ms: mock.now() + 1e9 };
+        catalog.windows = [{ from_ms: at(20) + 1, to_ms: at(22) }, { from_ms: at(10), to_ms: at(15) }];
+        mock.backups = () => catalog;
+        const page = await open(url);
+        await sees(page, /from \d+ Dec 2026, \d\d:\d\d:01 UTC\S* to \d+ Dec 2026/);
+        await sees(page, "The archive has gaps between these periods.");
+        await page.getByText("230 backups in the target, 1 corrupt; the newest 7 are listed").click();
+        const names = page.getByRole("region", { name: "Backups in the target" }).locator(".code");
+        assert.deepEqual(await names.allTextContents(), catalog.backups.map(({ name }) => name));
+        await inspectLayouts(page, "backups");
+
+        for (const [change, text] of [
+            [{ windows: [] }, "Only the backups themselves can be restored"],
+            [{ total: 0, backups: [] }, "There is no complete backup to restore."],
+            [{ listed_ms: null }, "has not received the list of backups"],
+        ]) {
+            Object.assign(catalog, change);
+            await page.reload();
+            await sees(page, text);
+        }
         await close(page);
     });
 });

@@ -149,6 +149,24 @@ export interface Backups {
     archive_behind_ms: number | null;
 }
 
+export interface Backup {
+    name: string;
+    state: "verified" | "unverified" | "unfinished" | "partial" | "corrupt";
+    begun_ms: number;
+    bytes: number;
+}
+
+/** Both lists are newest first by the cluster's history, which can differ from the order of their times. */
+export interface BackupCatalog {
+    /** When a backup job last listed the target for this node, or null if none has since the node started. */
+    listed_ms: number | null;
+    /** The number of backups in the target, of which `backups` has the newest. */
+    total: number;
+    backups: Backup[];
+    /** The periods to which a point-in-time restore is possible. */
+    windows: { from_ms: number; to_ms: number }[];
+}
+
 export interface Cluster {
     name: string;
     node: number;

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 
 import type { Backups, Cluster } from "../api/types";
 import { ago, duration } from "../format";
+import { BackupCatalogView } from "./backup-catalog";
 
 /** The age at which the server also reports a backup as overdue. */
 const LATE_MS = 36 * 3_600_000;
@@ -63,6 +64,7 @@ export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | nu
             ) : (
                 <p class="hint">No backups are scheduled.</p>
             )}
+            {backups.wanted && <BackupCatalogView now_ms={time_ms} />}
         </section>
     );
 }

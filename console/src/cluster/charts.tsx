@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Figure, History, Mark, Points } from "../api/types";
+import type { Cluster, Figure, History, Mark, Points } from "../api/types";
 import { bytes, clock, latency, number, rate } from "../format";
 import { Failure, Waiting } from "../ui/parts";
 import { axisTop, Scale } from "../ui/scale";
@@ -77,9 +77,10 @@ function lineOf(points: Points, top: number): string {
     return line;
 }
 
-/** Steps of the golden angle keep hues apart, and a node keeps its colour when others leave. */
+/** Steps of the golden ratio keep hues apart, and a node keeps its colour when others leave. The hues range from green
+ * to purple, because red and orange mark incidents and warnings. */
 function colourOf(node: number): Record<string, string> {
-    return { "--hue": String(Math.round(112 + node * 137.5) % 360) };
+    return { "--hue": String(Math.round(110 + 220 * ((node * 0.618) % 1))) };
 }
 
 function Legend({ history }: { history: History }): JSX.Element {
@@ -97,8 +98,17 @@ function Legend({ history }: { history: History }): JSX.Element {
     );
 }
 
-function GraphView(props: { graph: Graph; history: History; at: number; onAt: (at: number | null) => void }): JSX.Element {
-    const { graph, history, at } = props;
+interface GraphProps {
+    graph: Graph;
+    history: History;
+    /** The IDs of the nodes that are up now. */
+    up: number[];
+    at: number;
+    onAt: (at: number | null) => void;
+}
+
+function GraphView(props: GraphProps): JSX.Element {
+    const { graph, history, up, at } = props;
     const lists = history.nodes.map((node) => node[graph.figure]);
     const all = folded(lists, graph.fold);
     const count = all.length;
@@ -106,7 +116,9 @@ function GraphView(props: { graph: Graph; history: History; at: number; onAt: (a
     const peak = Math.max(0, ...lines.flat().map((value) => value ?? 0));
     const top = axisTop(peak, graph.is_binary === true);
     const label = (level: number): string => (level === 0 ? "0" : graph.say(level).replace(".0", ""));
-    const value = all[at] ?? null;
+    // The last point covers up to an hour, so it can include a node that has gone down since.
+    const live = history.nodes.filter(({ id }) => up.includes(id)).map((node) => node[graph.figure]);
+    const value = (at === count - 1 ? folded(live, graph.fold) : all)[at] ?? null;
     const placeOf = (at_ms: number): number => ((at_ms - history.from_ms) / history.step_ms / Math.max(1, count - 1)) * 100;
     return (
         <figure>
@@ -160,7 +172,7 @@ function happened(history: History, at_ms: number | null): string {
     return marks.map((mark) => `${clock(mark.at_ms)} ${wordsOf(mark)}`).join("; ");
 }
 
-export function Charts(): JSX.Element {
+export function Charts({ cluster }: { cluster: Cluster }): JSX.Element {
     const [range, setRange] = useState<Range>("hour");
     const { data, error } = useHistory(range);
     const [chosen, setChosen] = useState<number | null>(null);
@@ -170,6 +182,7 @@ export function Charts(): JSX.Element {
     };
     const count = data?.nodes[0]?.requests_per_second.length ?? 0;
     const at = Math.max(0, Math.min(chosen ?? count - 1, count - 1));
+    const up = cluster.nodes.filter((node) => node.up).map(({ id }) => id);
     const is_now = at === count - 1;
     const at_ms = data === null ? 0 : data.from_ms + at * data.step_ms;
     return (
@@ -191,7 +204,7 @@ export function Charts(): JSX.Element {
             {data !== null && count >= 2 && (
                 <div class="card graphs">
                     {GRAPHS.map((graph) => (
-                        <GraphView key={graph.figure} graph={graph} history={data} at={at} onAt={setChosen} />
+                        <GraphView key={graph.figure} graph={graph} history={data} up={up} at={at} onAt={setChosen} />
                     ))}
                     <Legend history={data} />
                     <div class="axis">

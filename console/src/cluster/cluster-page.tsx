@@ -153,7 +153,7 @@ export function ClusterPage({ loaded, may_list }: { loaded: Loaded<Cluster | nul
                 </ul>
             </section>
             <BackupsView cluster={data} />
-            <Charts />
+            <Charts cluster={data} />
             <Shards cluster={data} />
             <Events cluster={data} />
         </div>

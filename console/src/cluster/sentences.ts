@@ -56,11 +56,17 @@ const TEMPLATES = new Map(
     }),
 );
 
+/** Drops the last word of a truncated text, because it may be incomplete. */
+function shortened(text: string): string {
+    return `${text.replace(/ \S*$/, "")}…`;
+}
+
 /** Nodes truncate long lines, so the last value may lack its closing quote. */
 function fieldsOf(text: string): Map<string, string> {
     const fields = new Map<string, string>();
     for (const [, name = "", quoted, end, bare = ""] of text.matchAll(/(\w+)=(?:"((?:\\.|[^"\\])*)("?)|(\S*))/g)) {
-        fields.set(name, quoted === undefined ? bare : quoted.replace(/\\(["\\])/g, "$1") + (end === "" ? "…" : ""));
+        const value = quoted?.replace(/\\(["\\])/g, "$1") ?? bare;
+        fields.set(name, end === "" ? shortened(value) : value);
     }
     return fields;
 }
