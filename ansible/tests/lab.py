@@ -118,6 +118,8 @@ class Host:
         layers = f"lowerdir={image_of(suite)},upperdir={self.directory}/upper,workdir={self.directory}/work"
         run("mount", "-t", "overlay", "overlay", "-o", layers, self.root)
         self.mounted = True
+        for path, source in self.lab.shared.items():
+            run("mount", "--mkdir", "--bind", source, self.root + path)
         self._write("etc/hostname", self.name + "\n")
         self._write("etc/machine-id", uuid.uuid4().hex + "\n")
         self._write("etc/hosts", "127.0.0.1 localhost\n" + "".join(f"{PREFIX}.{n} kv{n}\n" for n in range(1, 10)))
@@ -275,6 +277,7 @@ class Lab:
         self.known_hosts = os.path.join(self.directory, "known_hosts")
         self.key = os.path.join(self.directory, "key")
         self.hosts = {}
+        self.shared = {}  # a path on new hosts -> the directory that is mounted there
         self.public_key = None
         self.loads = []
         self.servers = []

@@ -330,4 +330,5 @@ class CoverageTest(unittest.TestCase):
     @quick
     def test_every_section_has_tests(self):
         here = {name.removeprefix("test_") for name in dir(Procedures) if name.startswith("test_")}
-        self.assertEqual(set(runbook.sections()), here)
+        on_hosts = {"the_control_machine_is_lost"}  # See ansible/tests/first_day.py.
+        self.assertEqual(set(runbook.sections()), here | on_hosts)

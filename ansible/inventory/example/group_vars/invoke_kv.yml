@@ -22,6 +22,23 @@ invoke_kv_settings:
 # invoke_kv_http_listen: "{{ invoke_kv_own_host }}:7301"
 # invoke_kv_certificate_names: [kv.example.org]
 
+# Daily backups and point-in-time recovery. Without a target, nothing is backed up. See docs/backups.md.
+# The target can be a directory that is mounted on all hosts, which then need the same ID for the user invoke-kv:
+# invoke_kv_backup_target: /mnt/backups/invoke-kv
+# invoke_kv_uid: 7101
+#
+# It can also be a bucket. Keep its keys in Ansible Vault:
+# invoke_kv_backup_target: s3://BUCKET/prod?endpoint=https://HOST&region=REGION
+# invoke_kv_backup_access_key: "{{ vault_backup_access_key }}"
+# invoke_kv_backup_secret_key: "{{ vault_backup_secret_key }}"
+#
+# To encrypt the backups, generate a key with `openssl rand -hex 32`. No backup can be restored without it.
+# invoke_kv_backup_key: "{{ vault_backup_key }}"
+
+# Monitoring. Set invoke_kv_http_listen as shown above, and give Prometheus this list of targets, the secret in
+# secrets/prod/prometheus.secret, and monitoring/alerts.yml. See docs/metrics.md#prometheus-and-grafana.
+# invoke_kv_prometheus_targets_file: "{{ inventory_dir }}/prometheus-targets.yml"
+
 # If invoke_kv_http_listen is not a loopback address, Prometheus must use TLS and its own credential.
 invoke_kv_metrics_auth: true
 

@@ -25,6 +25,7 @@ invoke_kv_zone: ""
 invoke_kv_settings: {}
 invoke_kv_unit_settings: {}
 invoke_kv_first_project: app
+invoke_kv_uid: 0
 
 # --- secrets and certificates, on the controller
 invoke_kv_secrets_dir: "{{ inventory_dir }}/secrets/{{ invoke_kv_cluster }}"

@@ -178,9 +178,16 @@ argument_specs:
         description:
           - Target for scheduled backups and the log archive, which restore.yml uses for point-in-time
             recovery. A directory that all hosts share, or s3://BUCKET/PREFIX?endpoint=https://HOST&region=REGION.
+          - A directory must exist. If it is empty and belongs to root, the role gives it to the user invoke-kv.
           - Empty disables scheduled backups.
         type: str
         default: ""
+      invoke_kv_uid:
+        description:
+          - Numeric ID of the user invoke-kv. A backup directory that hosts share needs the same ID on all of them.
+          - Set it before the first run on a host, because an existing user is not renumbered. With 0, each host chooses a free ID.
+        type: int
+        default: 0
       invoke_kv_backup_key:
         description: >-
           Encryption key of at least 32 characters (openssl rand -hex 32). Backups cannot be restored without it.

@@ -20,5 +20,8 @@
     that: invoke_kv_tried is skipped or invoke_kv_tried.rc == 0
     fail_msg: >-
       The cluster is running, but {{ inventory_hostname }} cannot back it up to {{ invoke_kv_backup_target }}:
-      {{ invoke_kv_tried.stderr | default('') | trim }}. Correct invoke_kv_backup_*, then run site.yml again
+      {{ invoke_kv_tried.stderr | default('') | trim }}.
+      {{ 'The directory must exist, be shared by all hosts, and belong to the user invoke-kv, which needs the same ID on
+      all of them (invoke_kv_uid).' if invoke_kv_backup_target is match('/|file:///') else '' }}
+      Correct the target or invoke_kv_backup_*, then run site.yml again
     quiet: true
