@@ -1,6 +1,7 @@
 #include "client/cli/backup/backup_recheck.h"
 
 #include <limits.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -9,6 +10,13 @@
 #include "protocol/health/node_info.h"
 
 enum { INTERVAL_MS = 15000, NODE_TIMEOUT_MS = 1000 };
+
+void backup_recheck_tag(char failure[CLI_FAILURE_SIZE]) {
+    char text[280]; /* nodes truncate a longer report, which would drop its tag */
+    const struct reason reason = {.code = REASON_BACKUP_CHECK_FAILED, .detail = failure};
+    reason_format(&reason, true, text, sizeof text);
+    memcpy(failure, text, strlen(text) + 1);
+}
 
 static bool lists_failed_check(struct slice report, const char *host) {
     struct node_info *node = mem_zalloc(1, sizeof *node);

@@ -7,6 +7,9 @@
 
 #include "client/cli/cli.h"
 
+/* Tags the message of a failure that the check detects, before it is reported to the nodes. */
+void backup_recheck_tag(char failure[CLI_FAILURE_SIZE]);
+
 /* A zero-initialized struct is valid. */
 struct backup_recheck {
     pid_t child; /* the process that is running the check, or 0 */

@@ -14,6 +14,7 @@
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_prune.h"
+#include "client/cli/backup/backup_recheck.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/backup/target_probe.h"
@@ -421,11 +422,12 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     } else {
         code = run(&job, &done);
     }
+    if (!job.is_target_usable) {
+        backup_recheck_tag(failure);
+    }
     cli->failure = NULL;
     /* A failure is not cleared while another host is making the backup, which may fail too. */
-    if (code != EXIT_OK && !job.is_target_usable && !cli_interrupted) {
-        backup_report_failed_check(cli, failure);
-    } else if ((code != EXIT_OK || done) && !cli_interrupted) {
+    if ((code != EXIT_OK || done) && !cli_interrupted) {
         backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
@@ -492,11 +494,4 @@ void backup_report_failure(struct cli *cli, const char *task, const char *reason
     char host[HOST_NAME_MAX + 1] = "";
     (void)gethostname(host, sizeof host - 1);
     send_failure(cli, task, host[0] != '\0' ? host : "?", reason);
-}
-
-void backup_report_failed_check(struct cli *cli, const char *failure) {
-    char text[280]; /* nodes truncate a longer report, which would drop its tag */
-    const struct reason reason = {.code = REASON_BACKUP_CHECK_FAILED, .detail = failure};
-    reason_format(&reason, true, text, sizeof text);
-    backup_report_failure(cli, "backup", text);
 }

@@ -30,7 +30,3 @@ int backup_report(struct cli *cli, size_t argc, const ikv_bytes *argv);
 /* Reports why this host cannot run `task` ("backup" or "archive"). A NULL reason clears the
  * failure. Prints no errors, because a lasting failure is reported again. */
 void backup_report_failure(struct cli *cli, const char *task, const char *reason);
-
-/* Reports a failure of this host's backups that `backup --check` detects, so that a check that
- * passes later proves that it has ended. See backup_recheck.h. */
-void backup_report_failed_check(struct cli *cli, const char *failure);

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/plural.h"
 #include "client/cli/backup/backup_partial.h"
+#include "client/cli/backup/backup_recheck.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/backup/backup_verify.h"
@@ -102,11 +103,11 @@ static int backup_check(struct cli *cli, const char *path) {
     } else {
         code = check(cli, path, &settings);
     }
+    backup_recheck_tag(failure);
     cli->failure = NULL;
-    if (code != EXIT_OK) {
-        backup_report_failed_check(cli, failure);
-    } else if (settings.target != NULL) { /* the nodes now learn that backups are expected */
-        backup_report_failure(cli, "backup", NULL);
+    if (code != EXIT_OK ||
+        settings.target != NULL) { /* the nodes now learn that backups are expected */
+        backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     backup_settings_free(&settings);
     return code;
