@@ -4,6 +4,7 @@ import re
 import shutil
 import textwrap
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 from context import Context
@@ -21,7 +22,6 @@ def deploy(example: Example) -> None:
     lab.shared[TARGET].mkdir()
     for number in NODES:
         example.add_host(number)
-    lab.shared.clear()
     example.uncomment("uid", "http_listen", "prometheus_targets_file")
     text = example.variables.read_text()
     example.variables.write_text(re.sub(f"# (?=invoke_kv_backup_target: {TARGET})", "", text))
@@ -42,6 +42,14 @@ def check_backups(context: Context) -> None:
         context.host(number).execute("systemctl", "start", "invoke-kv-backup")
     assert " verified " in context.host(1).cli("backup", "--list", settings)
     assert context.wait_healthy()["problems"] == []
+
+
+def check_new_host(example: Example) -> None:
+    """A replacement can use the directory, although its system would choose another user ID."""
+    example.remove_host(2)
+    example.add_host(2, "trixie")
+    example.play("replace-node.yml", "node=kv2.example.org")
+    assert example.context.host(2).execute("id", "-u", "invoke-kv").strip() == "7101"
 
 
 def check_lost_controller(example: Example) -> None:
@@ -74,7 +82,8 @@ def check_lost_controller(example: Example) -> None:
 
 def step_first_day(context: Context) -> None:
     """the example's backups and monitoring work at once, and a lost controller is rebuilt"""
-    with Example(context) as example:
+    with Example(context) as example, ExitStack() as cleanup:
+        cleanup.callback(context.lab.shared.clear)
         deploy(example)
         context.host(1).cli("--project", "app", "set", "greeting", "hello")
         check_backups(context)
@@ -83,3 +92,4 @@ def step_first_day(context: Context) -> None:
             journal = context.host(number).journal()
             assert journal.count("event=starting") == 1, journal
             assert "require a restart" not in journal, journal
+        check_new_host(example)

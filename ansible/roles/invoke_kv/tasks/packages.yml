@@ -21,6 +21,9 @@
   ansible.builtin.include_tasks: repository.yml
   when: invoke_kv_repository | length > 0
 
+- name: Create the user of the service
+  ansible.builtin.import_tasks: user.yml
+
 - name: Install the package
   ansible.builtin.include_tasks: install.yml
   when: invoke_kv_installed | length == 0

@@ -1,9 +1,6 @@
 - name: Validate the variables
   ansible.builtin.import_tasks: preflight.yml
 
-- name: Create the user of the service
-  ansible.builtin.import_tasks: user.yml
-
 - name: Install the packages
   ansible.builtin.import_tasks: packages.yml
 
