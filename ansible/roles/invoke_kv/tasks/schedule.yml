@@ -8,23 +8,31 @@
 
 # The operator cannot do this before the first run, which creates the user. A directory that is in use keeps its owner,
 # and a missing one is not created, because its file system may not be mounted. If this task cannot help, as on an NFS
-# export with root_squash, try_backups.yml reports the problem once the cluster runs.
+# export with root_squash, try_backups.yml reports the problem once the cluster runs. The timeout keeps an unresponsive
+# file server from blocking a playbook that starts or restores nodes.
 - name: Give an empty backup directory to the user invoke-kv
   ansible.builtin.command:
     argv:
+      - timeout
+      - --signal=KILL
+      - "20"
       - sh
       - -euc
       - |
         cd "$1" 2>/dev/null && [ "$(stat --format=%u .)" = 0 ] || exit 0
         [ -z "$(find . -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit)" ] || exit 0
         ! runuser -u invoke-kv -- test -w . || exit 0
-        ! findmnt --fstab --mountpoint "$PWD" >/dev/null || mountpoint --quiet . || exit 0
+        if findmnt --fstab --mountpoint "$PWD" >/dev/null ||
+          systemctl cat -- "$(systemd-escape --path --suffix=mount "$PWD")" >/dev/null 2>&1; then
+          mountpoint --quiet . || exit 0
+        fi
         chown invoke-kv:invoke-kv . || exit 0
         echo changed
       - sh
       - "{{ invoke_kv_backup_target | regex_replace('^file://', '') }}"
   register: invoke_kv_target_owner
   changed_when: "'changed' in invoke_kv_target_owner.stdout | default('')"
+  failed_when: false
   when: invoke_kv_backup_target is match('/|file:///')
 
 - name: Configure the backup target and retention
