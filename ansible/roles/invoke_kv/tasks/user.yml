@@ -11,8 +11,9 @@
           echo "invoke_kv_uid is $1, but the user invoke-kv already has the ID $found. Correct or remove the variable." >&2
           exit 1
         fi
-        if getent passwd "$1" >/dev/null; then
-          echo "invoke_kv_uid is $1, but another user has that ID. Choose one that is free on all hosts." >&2
+        # If a group has the ID, systemd-sysusers silently chooses another one for the user.
+        if getent passwd "$1" >/dev/null || getent group "$1" | grep -qv '^invoke-kv:'; then
+          echo "invoke_kv_uid is $1, but another user or group has that ID. Choose one that is free on all hosts." >&2
           exit 1
         fi
         [ "$2" = True ] || systemd-sysusers --inline "u invoke-kv $1 \"invoke-kv server\" $3"
