@@ -14,8 +14,10 @@
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_prune.h"
+#include "client/cli/backup/backup_recheck.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
+#include "client/cli/backup/target_probe.h"
 #include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
@@ -30,6 +32,7 @@ struct job {
     char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     char verified[BACKUPS_PATH_SIZE]; /* the backup that this run verified, or "" */
     unsigned n_corrupt;               /* existing backups that this run found to be corrupt */
+    bool is_target_usable; /* false if the run failed for a reason that `backup --check` detects */
 };
 
 static int fail(const struct job *job, const struct error *error) {
@@ -380,6 +383,14 @@ static int run_steps(struct job *job, bool *done) {
     return code;
 }
 
+/* The run has already waited for the target, so this does not wait again. */
+static bool passes_probe(const struct job *job) {
+    enum { RETRY_MS = 1000 };
+    struct error error;
+    store_set_retry_timeout(job->store, RETRY_MS);
+    return target_probe(job->store, job->cluster, &error) == NULL;
+}
+
 /* Sets *done if nothing is left to do until the next backup is due. */
 static int run(struct job *job, bool *done) {
     struct cli *cli = job->cli;
@@ -389,6 +400,7 @@ static int run(struct job *job, bool *done) {
     if (code == EXIT_OK) {
         store_set_rate(job->store, job->settings.rate);
         code = run_steps(job, done);
+        job->is_target_usable = code != EXIT_LOCAL_ERROR || cli_interrupted || passes_probe(job);
     }
     store_close(job->store);
     return code;
@@ -409,6 +421,9 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
                  options->settings);
     } else {
         code = run(&job, &done);
+    }
+    if (!job.is_target_usable) {
+        backup_recheck_tag(failure);
     }
     cli->failure = NULL;
     /* A failure is not cleared while another host is making the backup, which may fail too. */
