@@ -194,6 +194,10 @@ static void set_curl_options(struct http *http, struct curl_slist *headers) {
     if (http->ca_file != NULL) {
         curl->set(handle, CURLOPT_CAINFO, http->ca_file);
     }
+#if LIBCURL_VERSION_NUM >= 0x075700
+    /* Some builds of libcurl would otherwise ignore a replaced CA file for a day. */
+    curl->set(handle, CURLOPT_CA_CACHE_TIMEOUT, 0L);
+#endif
     if (strcmp(request->method, "GET") != 0) {
         curl->set(handle, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.size);
         curl->set(handle, CURLOPT_POSTFIELDS,

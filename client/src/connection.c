@@ -377,6 +377,15 @@ static void continue_tls_handshake(struct connection *connection) {
     }
 }
 
+/* Lets a long-running process follow a rotation of its CA or certificate. */
+static void refresh_tls_files(ikv_client *client) {
+    char message[CLIENT_TEXT_SIZE] = "";
+    if (!tls_context_refresh(client->tls_context, &client->options, message, sizeof message)) {
+        client_log(client, IKV_LOG_WARNING, "TLS files not reloaded, the old ones stay in use: %s",
+                   message);
+    }
+}
+
 static void on_connected(struct connection *connection) {
     struct socket_failure failure;
     if (socket_connected(connection, &failure) != SOCKET_OK) {
@@ -389,6 +398,7 @@ static void on_connected(struct connection *connection) {
         start_handshake(connection);
         return;
     }
+    refresh_tls_files(connection->client);
     connection->tls = tls_new(connection->client->tls_context, connection->node->host);
     if (connection->tls == NULL) {
         connection_fail(connection, IKV_ERR_TLS, "out of memory while setting up TLS");

@@ -19,6 +19,7 @@
 
 #include "base/errno_text.h"
 #include "base/redact.h"
+#include "client/src/followed_file.h"
 
 /* OpenSSL frees its global state in an atexit() handler while this library's threads may still be
  * running. The guard below keeps them from calling OpenSSL after that point. */
@@ -89,10 +90,14 @@ static void keep_leftover(struct tls_leftover *leftover) {
     }
 }
 
+enum { FILE_CA, FILE_CERTIFICATE, FILE_KEY, FILE_COUNT };
+
 struct tls_context {
     struct tls_leftover leftover;
     SSL_CTX *ctx;
     char *name; /* the name to verify instead of the host name, or NULL */
+    struct followed_file files[FILE_COUNT];
+    X509_STORE *former_cas; /* the CAs from before a reload, or NULL; see verify_server() */
 };
 
 struct tls {
@@ -330,17 +335,84 @@ static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
     return chain == NULL || (load_chain(ctx, chain, errors) && load_key(ctx, key, chain, errors));
 }
 
+static bool verify_with_former_cas(const struct tls_context *context, X509_STORE_CTX *failed) {
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    /* The parameters hold the expected host name and the certificate's purpose. */
+    bool is_valid =
+        check != NULL &&
+        X509_STORE_CTX_init(check, context->former_cas, X509_STORE_CTX_get0_cert(failed),
+                            X509_STORE_CTX_get0_untrusted(failed)) == 1 &&
+        X509_VERIFY_PARAM_set1(X509_STORE_CTX_get0_param(check),
+                               X509_STORE_CTX_get0_param(failed)) == 1 &&
+        X509_verify_cert(check) == 1;
+    X509_STORE_CTX_free(check);
+    return is_valid;
+}
+
+/* A CA file can be replaced before the nodes get their new certificates. The former CAs stay
+ * trusted until the new ones have verified a node, so a reload cannot lock out a working client. */
+static int verify_server(X509_STORE_CTX *check, void *data) {
+    struct tls_context *context = data;
+    if (X509_verify_cert(check) == 1) {
+        /* A handshake that began before the reload proves nothing about the new CAs. */
+        if (X509_STORE_CTX_get0_store(check) == SSL_CTX_get_cert_store(context->ctx)) {
+            X509_STORE_free(context->former_cas);
+            context->former_cas = NULL;
+        }
+        return 1;
+    }
+    if (context->former_cas == NULL || !verify_with_former_cas(context, check)) {
+        return 0;
+    }
+    X509_STORE_CTX_set_error(check, X509_V_OK);
+    return 1;
+}
+
+/* Returns NULL after reporting an error. */
+static SSL_CTX *load_files(struct tls_context *context, const struct ikv_options *options,
+                           const struct error_buffer *errors) {
+    SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+    if (ctx == NULL || SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1) {
+        SSL_CTX_free(ctx);
+        report_error(errors, "out of memory while setting up TLS");
+        return NULL;
+    }
+    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
+    SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_set_cert_verify_callback(ctx, verify_server, context);
+    if (context->ctx != NULL) { /* a reload runs in the event loop, which must not prompt */
+        SSL_CTX_set_default_passwd_cb(ctx, no_password);
+    }
+    if (!load_trust(ctx, options->ca_file, errors) || !load_certificate(ctx, options, errors)) {
+        SSL_CTX_free(ctx);
+        return NULL;
+    }
+    return ctx;
+}
+
+static const char *path_of(const char *option) {
+    return option != NULL && !is_pem_text(option) ? option : NULL;
+}
+
+/* Returns the file from which load_trust() reads the system's CAs, or NULL if there is none. */
+static const char *system_ca_path(void) {
+    const char *path = find_ca_bundle();
+    path = path != NULL ? path : getenv(X509_get_default_cert_file_env());
+    path = path != NULL ? path : X509_get_default_cert_file();
+    return access(path, R_OK) == 0 ? path : NULL;
+}
+
 static bool fill_context(struct tls_context *context, const struct ikv_options *options,
                          const struct error_buffer *errors) {
-    context->ctx = SSL_CTX_new(TLS_client_method());
-    if (context->ctx == NULL || !options_set_text(&context->name, options->tls_name) ||
-        SSL_CTX_set_min_proto_version(context->ctx, TLS1_2_VERSION) != 1) {
+    const char *ca_path = options->ca_file != NULL ? path_of(options->ca_file) : system_ca_path();
+    if (!options_set_text(&context->name, options->tls_name) ||
+        !followed_file_init(&context->files[FILE_CA], ca_path) ||
+        !followed_file_init(&context->files[FILE_CERTIFICATE], path_of(options->cert_file)) ||
+        !followed_file_init(&context->files[FILE_KEY], path_of(options->key_file))) {
         return report_error(errors, "out of memory while setting up TLS");
     }
-    SSL_CTX_set_verify(context->ctx, SSL_VERIFY_PEER, NULL);
-    SSL_CTX_set_mode(context->ctx, SSL_MODE_RELEASE_BUFFERS);
-    return load_trust(context->ctx, options->ca_file, errors) &&
-           load_certificate(context->ctx, options, errors);
+    context->ctx = load_files(context, options, errors);
+    return context->ctx != NULL;
 }
 
 struct tls_context *tls_context_new(const struct ikv_options *options, char *message,
@@ -361,16 +433,69 @@ struct tls_context *tls_context_new(const struct ikv_options *options, char *mes
     return context;
 }
 
+/* Returns the absolute path if the option names a file, and otherwise the option's value. */
+static char *source_of(const struct followed_file *file, char *option) {
+    return option != NULL && file->path != NULL ? file->path : option;
+}
+
+static bool reload_files(struct tls_context *context, const struct ikv_options *options,
+                         const struct error_buffer *errors) {
+    const struct ikv_options sources = {
+        .ca_file = source_of(&context->files[FILE_CA], options->ca_file),
+        .cert_file = source_of(&context->files[FILE_CERTIFICATE], options->cert_file),
+        .key_file = source_of(&context->files[FILE_KEY], options->key_file)};
+    SSL_CTX *ctx = load_files(context, &sources, errors);
+    if (ctx == NULL) {
+        return false;
+    }
+    X509_STORE *cas = SSL_CTX_get_cert_store(context->ctx);
+    if (context->former_cas == NULL && X509_STORE_up_ref(cas) == 1) {
+        context->former_cas = cas;
+    }
+    SSL_CTX_free(context->ctx); /* open connections hold their own references */
+    context->ctx = ctx;
+    for (unsigned i = 0; i < FILE_COUNT; i++) {
+        followed_file_accept(&context->files[i]);
+    }
+    return true;
+}
+
+bool tls_context_refresh(struct tls_context *context, const struct ikv_options *options,
+                         char *message, size_t message_size) {
+    const struct error_buffer errors = {message, message_size};
+    const char *unusable = NULL;
+    bool has_changed = false;
+    for (unsigned i = 0; i < FILE_COUNT; i++) {
+        enum followed_state state = followed_file_check(&context->files[i]);
+        has_changed = has_changed || state == FOLLOWED_CHANGED;
+        unusable = state == FOLLOWED_UNUSABLE ? context->files[i].path : unusable;
+    }
+    if (!has_changed || !tls_use_begin()) {
+        return true;
+    }
+    bool is_loaded =
+        unusable == NULL
+            ? reload_files(context, options, &errors)
+            : report_error(&errors, "%s is missing, is not a regular file, or has another owner",
+                           redact_value(unusable));
+    tls_use_end();
+    return is_loaded;
+}
+
 void tls_context_free(struct tls_context *context) {
     if (context == NULL) {
         return;
     }
     free(context->name);
+    for (unsigned i = 0; i < FILE_COUNT; i++) {
+        followed_file_free(&context->files[i]);
+    }
     if (!tls_use_begin()) {
         keep_leftover(&context->leftover);
         return;
     }
     SSL_CTX_free(context->ctx);
+    X509_STORE_free(context->former_cas);
     tls_use_end();
     free(context);
 }

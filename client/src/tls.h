@@ -13,6 +13,12 @@ struct tls_context;
  * NULL. */
 struct tls_context *tls_context_new(const struct ikv_options *options, char *message,
                                     size_t message_size);
+/* Loads the files again if one has changed, for the connections that are created afterwards.
+ * `options` must be those that created the context. On failure, fills `message`, keeps the previous
+ * certificates and returns false; the next call tries again. */
+bool tls_context_refresh(struct tls_context *context, const struct ikv_options *options,
+                         char *message, size_t message_size);
+/* No handshake may continue after this call. */
 void tls_context_free(struct tls_context *context);
 
 /* Creates the client side of a TLS connection. The server's certificate must match `host`, unless

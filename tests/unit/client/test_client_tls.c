@@ -18,6 +18,7 @@
 
 #include "client/include/invoke_kv.h"
 #include "client/src/client.h"
+#include "client/src/tls.h"
 #include "protocol/resp.h"
 #include "tests/unit/test.h"
 
@@ -295,6 +296,79 @@ TEST(files_are_named) {
     assert_non_null(strstr(refusal(ca_path, "/no/cert.pem", NULL), "/no/cert.pem: No such file"));
     assert_non_null(strstr(refusal(ca_path, ca_path, "/no/key.pem"), "/no/key.pem: No such file"));
     assert_non_null(strstr(refusal(ca_path, ca_path, "/dev/null"), "/dev/null: no key"));
+    unlink(ca_path);
+}
+
+/* --- files that change ----------------------------------------------------------------------- */
+
+/* Returns whether a new connection accepts the server's certificate for `host`. */
+static bool accepts(struct tls_context *context, SSL_CTX *server_ctx, const char *host) {
+    struct tls *client = tls_new(context, host);
+    SSL *server = SSL_new(server_ctx);
+    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
+    enum tls_status status;
+    char bytes[16384];
+    SSL_set_bio(server, in, out);
+    while ((status = tls_handshake(client)) == TLS_MORE) {
+        BIO_write(in, bytes, (int)tls_output(client, bytes, sizeof bytes));
+        (void)SSL_accept(server);
+        int size = BIO_read(out, bytes, sizeof bytes);
+        assert_true(size > 0 && tls_feed(client, bytes, (size_t)size));
+    }
+    SSL_free(server);
+    tls_free(client);
+    return status == TLS_OK;
+}
+
+TEST(a_replaced_ca_file_is_followed) {
+    char message[256] = "";
+    SSL_CTX *old_node = make_context("IP:127.0.0.1", ca_path);
+    SSL_CTX *new_node = make_context("IP:127.0.0.1", other_ca_path);
+    /* A relative path keeps its meaning when the working directory changes. */
+    const struct ikv_options options = {.ca_file = ca_path + strlen("/tmp/")};
+    assert_int_equal(chdir("/tmp"), 0);
+    struct tls_context *context = tls_context_new(&options, NULL, 0);
+    assert_int_equal(chdir("/"), 0);
+    assert_true(tls_context_refresh(context, &options, message, sizeof message));
+    assert_false(accepts(context, new_node, "127.0.0.1"));
+
+    /* A file that is being written, or is missing, changes nothing. */
+    assert_int_equal(truncate(ca_path, 100), 0);
+    assert_false(tls_context_refresh(context, &options, message, sizeof message));
+    assert_non_null(strstr(message, ca_path));
+    assert_int_equal(unlink(ca_path), 0);
+    assert_true(tls_context_refresh(context, &options, message, sizeof message));
+    assert_true(accepts(context, old_node, "127.0.0.1"));
+
+    /* The old CA is trusted, for the right host only, until the new one has verified a node. */
+    assert_int_equal(rename(other_ca_path, ca_path), 0);
+    assert_true(tls_context_refresh(context, &options, message, sizeof message));
+    assert_true(accepts(context, old_node, "127.0.0.1"));
+    assert_false(accepts(context, old_node, "127.0.0.2"));
+    assert_false(accepts(context, old_node, "kv.example"));
+    assert_true(accepts(context, new_node, "127.0.0.1"));
+    assert_false(accepts(context, old_node, "127.0.0.1"));
+
+    tls_context_free(context);
+    SSL_CTX_free(old_node);
+    SSL_CTX_free(new_node);
+    unlink(ca_path);
+}
+
+TEST(a_file_of_another_user_is_not_followed) {
+    if (geteuid() != 0) {
+        skip();
+    }
+    SSL_CTX_free(make_context("IP:127.0.0.1", ca_path));
+    SSL_CTX *stranger = make_context("IP:127.0.0.1", other_ca_path);
+    const struct ikv_options options = {.ca_file = ca_path};
+    struct tls_context *context = tls_context_new(&options, NULL, 0);
+    assert_int_equal(chown(other_ca_path, 65534, 65534), 0);
+    assert_int_equal(rename(other_ca_path, ca_path), 0);
+    (void)tls_context_refresh(context, &options, NULL, 0);
+    assert_false(accepts(context, stranger, "127.0.0.1"));
+    tls_context_free(context);
+    SSL_CTX_free(stranger);
     unlink(ca_path);
 }
 
