@@ -25,6 +25,7 @@ static const char groups_hybrid[] = "X25519MLKEM768:X25519:P-256:X448:P-384:P-52
 struct tls_keys {
     SSL_CTX *context;
     int64_t expiry_s;
+    STACK_OF(X509) * authorities;
 };
 
 struct ssl_ctx_st *tls_keys_context(const struct tls_keys *keys) {
@@ -159,12 +160,86 @@ static enum error_code use_authorities(struct tls_keys *keys, struct slice text,
             break;
         }
         bool taken = X509_STORE_add_cert(store, certificate) == 1 &&
-                     SSL_CTX_add_client_CA(keys->context, certificate) == 1;
+                     SSL_CTX_add_client_CA(keys->context, certificate) == 1 &&
+                     X509_add_cert(keys->authorities, certificate, X509_ADD_FLAG_UP_REF) == 1;
         X509_free(certificate);
         code = taken ? ERROR_NONE : openssl_error(error, "unusable certificate");
     }
     BIO_free(bio);
     return code;
+}
+
+/* The CAs of a rotation share a name, so only the signature identifies the issuer. */
+static bool has_issued_any(X509 *issuer, const STACK_OF(X509) * certificates) {
+    for (int i = 0; i < sk_X509_num(certificates); i++) {
+        X509 *certificate = sk_X509_value(certificates, i);
+        if (X509_NAME_cmp(X509_get_subject_name(issuer), X509_get_issuer_name(certificate)) == 0 &&
+            X509_verify(certificate, X509_get0_pubkey(issuer)) == 1) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void push(STACK_OF(X509) * certificates, X509 *certificate) {
+    int count = sk_X509_push(certificates, certificate);
+    ASSERT(count > 0);
+}
+
+/* Adds the CAs above the certificate of `subject` to `found`. Unlike a verification, this finds
+ * every copy of a renewed CA, and clients may hold any of them. */
+static void find_issuers(const STACK_OF(X509) * trusted, const struct tls_keys *subject,
+                         STACK_OF(X509) * found) {
+    STACK_OF(X509) *chain = NULL;
+    STACK_OF(X509) *sent = sk_X509_new_null();
+    STACK_OF(X509) *rest = trusted != NULL ? sk_X509_dup(trusted) : sk_X509_new_null();
+    ASSERT(sent != NULL && rest != NULL);
+    push(sent, SSL_CTX_get0_certificate(subject->context));
+    SSL_CTX_get0_chain_certs(subject->context, &chain);
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        X509 *certificate = sk_X509_value(chain, i);
+        push(X509_self_signed(certificate, 0) == 1 ? found : sent, certificate);
+    }
+    for (int i = 0; i < sk_X509_num(rest);) {
+        X509 *authority = sk_X509_value(rest, i);
+        if (has_issued_any(authority, sent) || has_issued_any(authority, found)) {
+            push(found, sk_X509_delete(rest, i));
+            i = 0; /* its own issuer may precede it */
+        } else {
+            i++;
+        }
+    }
+    sk_X509_free(sent);
+    sk_X509_free(rest);
+    ERR_clear_error();
+}
+
+static int64_t next_expiry_of(const STACK_OF(X509) * authorities) {
+    int64_t next_s = 0;
+    int64_t last_s = 0;
+    for (int i = 0; i < sk_X509_num(authorities); i++) {
+        const X509 *authority = sk_X509_value(authorities, i);
+        int64_t expiry_s = expiry_of(authority);
+        if (X509_cmp_current_time(X509_get0_notAfter(authority)) > 0 &&
+            (next_s == 0 || expiry_s < next_s)) {
+            next_s = expiry_s;
+        }
+        last_s = expiry_s > last_s ? expiry_s : last_s;
+    }
+    return next_s != 0 ? next_s : last_s;
+}
+
+int64_t tls_keys_ca_expiry_s(const struct tls_keys *verifier, const struct tls_keys *subject) {
+    const STACK_OF(X509) *trusted = verifier != NULL ? verifier->authorities : NULL;
+    if (subject == NULL) {
+        return next_expiry_of(trusted);
+    }
+    STACK_OF(X509) *issuers = sk_X509_new_null();
+    ASSERT(issuers != NULL);
+    find_issuers(trusted, subject, issuers);
+    int64_t expiry_s = next_expiry_of(issuers);
+    sk_X509_free(issuers);
+    return expiry_s;
 }
 
 int tls_certificate_has_uri(const struct x509_st *certificate, const char *uri) {
@@ -287,7 +362,8 @@ enum error_code tls_keys_load(struct tls_keys **out, const struct tls_settings *
     }
     struct tls_keys *keys = mem_zalloc(1, sizeof *keys);
     keys->context = SSL_CTX_new(TLS_method());
-    ASSERT(keys->context != NULL);
+    keys->authorities = sk_X509_new_null();
+    ASSERT(keys->context != NULL && keys->authorities != NULL);
     set_protocol(keys->context, settings);
     enum error_code code = load(keys, settings, error);
     if (code != ERROR_NONE) {
@@ -301,6 +377,7 @@ enum error_code tls_keys_load(struct tls_keys **out, const struct tls_settings *
 void tls_keys_free(struct tls_keys *keys) {
     if (keys != NULL) {
         SSL_CTX_free(keys->context);
+        sk_X509_pop_free(keys->authorities, X509_free);
         mem_free(keys);
     }
 }

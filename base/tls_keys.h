@@ -45,6 +45,11 @@ void tls_keys_free(struct tls_keys *keys); /* NULL is ignored */
 /* Returns the earliest expiry time in the local certificate chain, in seconds since the Unix
  * epoch. */
 int64_t tls_keys_expiry_s(const struct tls_keys *keys);
+/* Returns the earliest expiry time of the CAs that `verifier` trusts, or 0 if there is none. If
+ * `subject` is not NULL, only the CAs above its certificate count, including a root in its own
+ * chain. A CA that has already expired counts only if all have, because bundles often keep one.
+ * `verifier` may be NULL. */
+int64_t tls_keys_ca_expiry_s(const struct tls_keys *verifier, const struct tls_keys *subject);
 /* Returns true if the local certificate is valid for a host name or IP address. Thread-safe. */
 bool tls_keys_have_name(const struct tls_keys *keys, const char *host);
 /* Formats the URI that identifies a node in its certificate: invoke-kv://CLUSTER/node/ID. */

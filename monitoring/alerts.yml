@@ -267,7 +267,13 @@ groups:
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-          summary: "{{ $labels.instance }}: the certificate for {{ $labels.use }} expires within two weeks"
+          summary: "{{ $labels.instance }}: a certificate or CA for {{ $labels.use }} expires within two weeks"
+      - alert: InvokeKvCaExpires
+        expr: invokekv_ca_expiry_time_seconds - time() < 90 * 86400
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
+          summary: "{{ $labels.instance }}: a CA expires within 90 days, and all clients need the new one"
       - alert: InvokeKvFilesNearLimit
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) invokekv:up
         for: 5m

@@ -8,6 +8,7 @@
 #include "node/process/logging.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "protocol/health/expiry.h"
 
 /* The TLS files of one port, with their configuration keys for error messages. */
 struct file_set {
@@ -89,6 +90,31 @@ static enum tls_verify verify_of(enum config_tls clients) {
     return TLS_VERIFY_REQUIRED;
 }
 
+/* A date of 0 stands for none. */
+static int64_t earlier(int64_t a_s, int64_t b_s) {
+    return a_s <= 0 || (b_s > 0 && b_s < a_s) ? b_s : a_s;
+}
+
+static void find_expiry(struct tls_files *files) {
+    int64_t clients_ca_s = 0;
+    int64_t peers_ca_s = 0;
+    if (files->clients != NULL) {
+        /* Any CA in tls_ca may have signed a client's certificate. */
+        clients_ca_s = tls_keys_ca_expiry_s(files->clients, NULL);
+        /* No setting names the CA that clients trust, but it is usually in one of the CA files. */
+        clients_ca_s = earlier(clients_ca_s, tls_keys_ca_expiry_s(files->clients, files->clients));
+        clients_ca_s = earlier(clients_ca_s, tls_keys_ca_expiry_s(files->peers, files->clients));
+        files->clients_expiry_s =
+            (uint64_t)earlier(tls_keys_expiry_s(files->clients), clients_ca_s);
+    }
+    if (files->peers != NULL) {
+        /* Each of the other nodes reports the CA of its own certificate. */
+        peers_ca_s = tls_keys_ca_expiry_s(files->peers, files->peers);
+        files->peers_expiry_s = (uint64_t)earlier(tls_keys_expiry_s(files->peers), peers_ca_s);
+    }
+    files->ca_expiry_s = (uint64_t)earlier(clients_ca_s, peers_ca_s);
+}
+
 enum error_code tls_files_load(struct tls_files *files, const struct config *config,
                                struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -118,8 +144,10 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
     }
     if (code != ERROR_NONE) {
         tls_files_free(files);
+        return code;
     }
-    return code;
+    find_expiry(files);
+    return ERROR_NONE;
 }
 
 void tls_files_free(struct tls_files *files) {
@@ -135,7 +163,7 @@ static void log_expiry(const struct tls_keys *keys, enum config_key key) {
     time_t expiry = (time_t)tls_keys_expiry_s(keys);
     char text[32] = "";
     clock_format(text, sizeof text, CLOCK_ISO_8601, expiry);
-    if (expiry - clock_wall_s() < TLS_EXPIRY_WARNING_S) {
+    if (expiry - clock_wall_s() < CERTIFICATE_WARNING_S) {
         say_warn("a certificate expires soon: replace it and send SIGHUP", "key=%s expires=%s",
                  config_key_name(key), text);
     } else {
@@ -146,4 +174,10 @@ static void log_expiry(const struct tls_keys *keys, enum config_key key) {
 void tls_files_log_expiry(const struct tls_files *files) {
     log_expiry(files->clients, CONFIG_KEY_tls_cert);
     log_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
+    time_t expiry = (time_t)files->ca_expiry_s;
+    if (expiry > 0 && expiry - clock_wall_s() < CA_WARNING_S) {
+        char text[32] = "";
+        clock_format(text, sizeof text, CLOCK_ISO_8601, expiry);
+        say_warn("a CA expires soon: renew it and give it to all clients", "expires=%s", text);
+    }
 }

@@ -189,6 +189,12 @@ static void write_certificates(const struct source *source, const struct row *ro
     }
 }
 
+static void write_ca(const struct source *source, const struct row *row) {
+    if (source->status->ca_expiry_s > 0) {
+        buffer_printf(source->out, "%s %" PRIu64 "\n", row->name, source->status->ca_expiry_s);
+    }
+}
+
 static void write_logins(const struct source *source, const struct row *row) {
     static const char *const kinds[LOGIN_KINDS] = {[LOGIN_PROJECT] = "project",
                                                    [LOGIN_SERVICE] = "service",

@@ -10,11 +10,6 @@
 #include "node/server/server_internal.h"
 #include "node/sessions/blocking/waiters.h"
 
-static uint64_t expiry_of(const struct tls_keys *keys) {
-    int64_t expiry_s = keys != NULL ? tls_keys_expiry_s(keys) : 0;
-    return expiry_s > 0 ? (uint64_t)expiry_s : 0;
-}
-
 static void gather_clients(const struct server *server, struct status *to) {
     const struct session_host *host = &server->sessions;
     to->port = listener_port(server->listener);
@@ -33,8 +28,9 @@ static void gather_clients(const struct server *server, struct status *to) {
         to->waited_ms[i] = router_waited_ms(server->router)[i] + host->stats.waited_ms[i];
     }
     to->inflight_max_bytes = server->local.config->max_memory_inflight;
-    to->clients_certificate_s = expiry_of(server->tls.clients);
-    to->peers_certificate_s = expiry_of(server->tls.peers);
+    to->clients_certificate_s = server->tls.clients_expiry_s;
+    to->peers_certificate_s = server->tls.peers_expiry_s;
+    to->ca_expiry_s = server->tls.ca_expiry_s;
 }
 
 static void gather_resources(const struct server *server, struct status *to) {

@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "protocol/health/expiry.h"
+
 const struct health_criteria health_for_status = {.lag_max = 10000};
 const struct health_criteria health_for_maintenance = {.lag_max = 1000, .is_for_maintenance = true};
 
@@ -711,22 +713,35 @@ static struct cluster_info with_checked_shards(const struct cluster_info *cluste
 
 /* --- certificates ----------------------------------------------------------------------------- */
 
-enum { CERTIFICATE_WARNING_S = 14 * 86400 };
+static void check_ca(struct evaluation *evaluation, const struct node_info *node) {
+    uint64_t now_s = evaluation->cluster->now_s;
+    if (node->ca_expiry_s > now_s && node->ca_expiry_s <= now_s + CA_WARNING_S) {
+        REPORT(evaluation, HEALTH_GOOD, REASON_CA_EXPIRING, .node = node->id,
+               .seconds = node->ca_expiry_s - now_s);
+    } else if (node->ca_expiry_s > 0 && node->ca_expiry_s <= now_s) {
+        REPORT(evaluation, HEALTH_GOOD, REASON_CA_EXPIRED, .node = node->id);
+    }
+}
 
+/* If the date is that of a CA, the cause selects its advice, because a new certificate would not
+ * help. */
 static void check_certificate(struct evaluation *evaluation, const struct node_info *node,
                               const char *use, uint64_t until_s) {
     uint64_t now_s = evaluation->cluster->now_s;
+    bool is_of_ca = until_s == node->ca_expiry_s;
     if (until_s > now_s && until_s <= now_s + CERTIFICATE_WARNING_S) {
         REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
-               .seconds = until_s - now_s);
+               .seconds = until_s - now_s, .cause = is_of_ca ? REASON_CA_EXPIRING : REASON_NONE);
     } else if (until_s > 0 && until_s <= now_s) {
-        REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use);
+        REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use,
+               .cause = is_of_ca ? REASON_CA_EXPIRED : REASON_NONE);
     }
 }
 
 static void check_certificates(struct evaluation *evaluation) {
     for (unsigned i = 0; i < evaluation->cluster->n_nodes; i++) {
         const struct node_info *node = &evaluation->cluster->nodes[i];
+        check_ca(evaluation, node);
         check_certificate(evaluation, node, "clients", node->clients_certificate_s);
         check_certificate(evaluation, node, "nodes", node->peers_certificate_s);
     }

@@ -11,6 +11,8 @@ static const char
     CATCH_UP[] = "The node catches up automatically. If it does not, check its disk and network.",
     UPGRADE[] = "Upgrade the node that runs the older release.",
     RENEW[] = "Install a new certificate, and reload the node.",
+    RENEW_CA[] = "Renew the CA (with Ansible, run rotate-certs.yml), give it to all clients, and "
+                 "then remove the old one from the nodes. See docs/runbook.md.",
     OPEN_PORT[] = "Check the network, and open the peer port (7201) between the nodes.",
     SEE_PLAN[] = "No action is needed. To list the pending moves, run invoke-kv cluster plan.",
     CHECK_TARGET[] = "Fix the cause, then run on that host: invoke-kv backup --check "

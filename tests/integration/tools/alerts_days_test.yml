@@ -70,3 +70,16 @@ tests:
       - eval_time: 39h
         alertname: InvokeKvBackupTooOld
         exp_alerts: []
+
+  - name: a CA gets an earlier warning than a certificate
+    interval: 5m
+    input_series:
+      - series: 'invokekv_ca_expiry_time_seconds{job="kv", instance="a"}'
+        values: "7779600x24" # 90 days and an hour
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="InvokeKvCaExpires"})
+        eval_time: 55m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="InvokeKvCaExpires", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: "{}", value: 1}]

@@ -67,6 +67,7 @@ class PagesTest(ClusterTest):
         table = documented()
         self.assertEqual({name: kind for name, (kind, _) in table.items()}, page.types)
         self.assertEqual(page.samples.pop("invokekv_certificate_expiry_time_seconds"), [])
+        self.assertEqual(page.samples.pop("invokekv_ca_expiry_time_seconds"), [])
         for family, samples in page.samples.items():
             kind, labels = table[family]
             self.assertTrue(samples, f"{family} has no sample")

@@ -183,6 +183,18 @@ TEST_WITH(certificates, setup, NULL) {
     assert_health(HEALTH_GOOD, &health_for_maintenance, "");
 }
 
+TEST_WITH(authorities, setup, NULL) {
+    cluster.now_s = 1800000000;
+    says(1, "peers_certificate_s:1807776001\r\nca_expiry_s:1807776001\r\n");
+    says(2, "peers_certificate_s:1807776000\r\nca_expiry_s:1807776000\r\n");
+    says(3, "peers_certificate_s:1800000000\r\nca_expiry_s:1800000000\r\n");
+    assert_health(HEALTH_GOOD, &health_for_status,
+                  "a CA of node 2 expires in 90 days\n"
+                  "!a CA of node 3 has expired\n"
+                  "!the certificate of node 3 for nodes has expired\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+}
+
 TEST_WITH(backups, setup, NULL) {
     /* Nobody wants any, or all is well with them. */
     says(1, "backup_age_s:0\r\nbackup_is_missing:0\r\narchive_age_s:0\r\n");
