@@ -1,4 +1,6 @@
-# Rotates the node certificates without downtime. With -e authority=true, it also rotates the CA:
+# Rotates the node certificates without downtime, and repairs a cluster whose certificates or CA have expired. A CA
+# that has less than three years left is renewed for ten, with the same key. With -e authority=true, the playbook
+# replaces the CA and its key instead:
 #
 #   ansible-playbook -i inventory/prod rotate-certs.yml
 #   ansible-playbook -i inventory/prod rotate-certs.yml -e authority=true
@@ -32,6 +34,11 @@
         tasks_from: needs_authority.yml
       run_once: true # noqa run-once
 
+    - name: Repair expired certificates
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: repair_certificates.yml
+
     - name: Wait until the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
@@ -62,6 +69,8 @@
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: renew.yml
+      vars:
+        invoke_kv_renews_ca: true
 
 - name: Issue new certificates
   hosts: invoke_kv
@@ -96,3 +105,13 @@
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: renew.yml
+
+- name: Show what the clients need
+  hosts: invoke_kv
+  gather_facts: false
+  tags: trust
+  tasks:
+    - name: Warn if the CA needs attention
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: ca_notice.yml

@@ -111,6 +111,11 @@
         name: invoke_kv
         tasks_from: try_backups.yml
 
+    - name: Warn if the CA needs attention
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: ca_notice.yml
+
     - name: Warn that metrics are unprotected
       ansible.builtin.debug:
         msg: >-

@@ -306,6 +306,26 @@ class Procedures:
         self.finish()
 
     @big
+    def test_the_ca_expires(self):
+        cluster = self.prepare(3)
+        certs, installed = cluster.certificate(""), cluster.certificate("installed.pem")
+        cluster.use_tls(peers="required", peer_tls_ca=installed)
+        shutil.copy(Path(certs, "ca.pem"), installed)
+        self.begin(cluster)
+        os.symlink(certs, Path(cluster[1].directory, "certs"))
+        expire = 'rm certs/ca.pem; CA_DAYS=1 faketime -f -2d scripts/make-certs certs prod ""'
+        self.execute(1, f"{expire}; cp certs/ca.pem certs/installed.pem")
+        self.execute(2, "systemctl restart invoke-kv")
+        self.assertNotEqual(cluster[2].wait_exit(), 0)
+        self.assertIn("expired", cluster[2].log_tail(1))
+        self.paste(1)
+        self.execute(1, "cp bundle.pem certs/installed.pem")
+        self.blocks += runbook.code_blocks(runbook.sections()["a_certificate_has_expired"])
+        self.paste(1)
+        self.paste(1, 2, 3)
+        self.finish()
+
+    @big
     def test_checking_a_data_directory(self):
         node = self.begin()[2]
         self.inline(2, "invoke-kvd verify DIR", 1, DIR="data")

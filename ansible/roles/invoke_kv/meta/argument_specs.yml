@@ -129,7 +129,7 @@ argument_specs:
         description: Path of the script that issues certificates.
         type: path
       invoke_kv_certificate_days:
-        description: Validity of new certificates, in days.
+        description: Validity of new node and client certificates, in days. A new CA lasts at least ten years.
         type: int
         default: 825
       invoke_kv_certificate_renew_days:

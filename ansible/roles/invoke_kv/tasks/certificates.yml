@@ -20,9 +20,40 @@
       diff: false
       when: invoke_kv_plain_key.path is defined
 
-    # A certificate that expires soon or lacks a host name is renamed and reissued. That is skipped while a new CA is
-    # being created, because no node trusts that CA yet. One process issues all certificates, so that only one CA is
-    # created.
+    # A renewed CA keeps its name and key, so nodes and clients can get it in any order. Only rotate-certs.yml renews it,
+    # and only if make-certs created it. Three years include every CA that was created with the 825 days of a certificate.
+    - name: Renew the CA if it has less than three years left
+      ansible.builtin.command:
+        argv:
+          - sh
+          - -euc
+          - |
+            pki=$1 cluster=$2 make=$3 ca=$1/ca.pem
+            [ ! -e "$pki/trusted.pem.new" ] && [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] || exit 0
+            [ "$(openssl x509 -noout -issuer -nameopt RFC2253 -in "$ca")" = "issuer=CN=invoke-kv $cluster authority" ] || exit 0
+            if ! openssl x509 -noout -checkend $((3 * 365 * 86400)) -in "$ca" >/dev/null; then
+              "$make" --renew-ca "$pki" "$cluster"
+              echo new CA
+            fi
+            # The bundle of an unfinished rotation needs the renewed CA too. Its second line has the serial number.
+            if [ -e "$pki/trusted.pem" ] && ! grep -qxF "$(sed -n 2p "$ca")" "$pki/trusted.pem"; then
+              cat "$ca" "$pki/trusted.pem" >"$pki/trusted.pem.part"
+              mv "$pki/trusted.pem.part" "$pki/trusted.pem"
+            fi
+          - sh
+          - "{{ invoke_kv_pki_dir }}"
+          - "{{ invoke_kv_cluster }}"
+          - "{{ invoke_kv_make_certs }}"
+      environment:
+        CA_KEY: "{{ invoke_kv_plain_key.path | default('') }}"
+        DAYS: "{{ invoke_kv_certificate_days }}"
+      register: invoke_kv_renewed
+      changed_when: "'new CA' in invoke_kv_renewed.stdout | default('')"
+      when: invoke_kv_renews_ca | default(false)
+
+    # A certificate that expires soon, lacks a host name or has an expired CA is renamed and reissued. That is skipped
+    # while a new CA is being created, because no node trusts that CA yet. One process issues all certificates, so that
+    # only one CA is created.
     - name: Issue the node certificates
       ansible.builtin.command:
         argv:
@@ -30,29 +61,47 @@
           - -euc
           - |
             pki=$1 cluster=$2 days=$3 make=$4
+            ca=$pki/ca.pem now=$(date -u +%Y%m%dT%H%M%SZ)
+            if [ -s "$ca" ] && [ ! -e "$pki/trusted.pem.new" ]; then
+              if [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] && ! openssl x509 -noout -checkend 0 -in "$ca" >/dev/null; then
+                echo "The CA in $ca has expired. Renew it with rotate-certs.yml, or replace it if it is your own." >&2
+                exit 1
+              fi
+              # Nodes must not go on trusting a key that has been replaced.
+              key_of() { openssl x509 -noout -pubkey -in "$1"; }
+              [ ! -e "$ca.previous" ] || [ "$(key_of "$ca.previous")" = "$(key_of "$ca")" ] || rm "$ca.previous"
+            fi
             still_good() {
-              openssl x509 -noout -checkend $((days * 86400)) -in "$node.pem" >/dev/null || return 1
+              openssl x509 -noout -checkend $((days * 86400)) -in "$file.pem" >/dev/null || return 1
+              if [ -e "$pki/trusted.pem" ] && openssl verify -CAfile "$pki/trusted.pem" "$file.pem" 2>&1 | grep -q 'has expired'; then
+                return 1
+              fi
               for name; do
                 case $name in
                   *:*) kind=ip ;;
                   *[!0-9.]*) kind=host ;;
                   *) kind=ip ;;
                 esac
-                openssl x509 -noout -check$kind "$name" -in "$node.pem" | grep -q 'does match' || return 1
+                openssl x509 -noout -check$kind "$name" -in "$file.pem" | grep -q 'does match' || return 1
               done
             }
+            retire_unless_good() {
+              [ -e "$file.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@" || return 1
+              [ ! -e "$file.key" ] || mv "$file.key" "$file.key.old-$now" || exit 1
+              mv "$file.pem" "$file.pem.old-$now" || exit 1
+            }
             while read -r id names; do
-              node=$pki/node-$id
+              file=$pki/node-$id
               set -f -- $names
-              if [ -e "$node.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@"; then
-                now=$(date -u +%Y%m%dT%H%M%SZ)
-                [ ! -e "$node.key" ] || mv "$node.key" "$node.key.old-$now"
-                mv "$node.pem" "$node.pem.old-$now"
-              fi
-              [ ! -e "$node.pem" ] || continue
+              retire_unless_good "$@" || [ ! -e "$file.pem" ] || continue
               "$make" "$pki" "$cluster" "$id" "$@" </dev/null
               echo new certificate
             done
+            file=$pki/client
+            if retire_unless_good; then
+              "$make" "$pki" "$cluster" ""
+              echo new certificate
+            fi
           - sh
           - "{{ invoke_kv_pki_dir }}"
           - "{{ invoke_kv_cluster }}"
@@ -94,12 +143,15 @@
       - "{{ invoke_kv_pki_dir }}/trusted.pem"
       - "{{ invoke_kv_pki_dir }}/trusted.pem.new"
       - "{{ invoke_kv_pki_dir }}/ca.pem"
+    # Nodes also get the CA from before a renewal, so that they report its expiry until the clients have the new one.
+    previous: "{{ invoke_kv_pki_dir }}/ca.pem.previous"
+    trusted: "{{ [lookup('ansible.builtin.first_found', authorities)] + ([previous] if previous is exists else []) }}"
     certificates: # They do not exist yet if the first run uses --check.
       - path: "{{ invoke_kv_etc }}/tls"
         group: invoke-kv
         mode: "0750"
       - path: "{{ invoke_kv_etc }}/tls/ca.pem"
-        content: "{{ lookup('ansible.builtin.file', lookup('ansible.builtin.first_found', authorities), rstrip=false) }}"
+        content: "{{ query('ansible.builtin.file', *trusted, rstrip=false) | join('') }}"
         group: invoke-kv
       - path: "{{ invoke_kv_etc }}/tls/node.pem"
         content: "{{ lookup('ansible.builtin.file', invoke_kv_pki_dir ~ '/node-' ~ invoke_kv_node_id ~ '.pem', rstrip=false) }}"

@@ -20,6 +20,7 @@
         fi
         "$2" . "$3" ""
         cat trusted.pem.new ca.pem >trusted.pem.part
+        [ ! -e ca.pem.previous ] || cat ca.pem.previous >>trusted.pem.part
         mv trusted.pem.part trusted.pem
         rm trusted.pem.new
       - sh

@@ -5,6 +5,13 @@
 - name: Reload the certificates
   ansible.builtin.import_tasks: reread.yml
 
+- name: Start the node if an expired certificate has kept it from starting
+  ansible.builtin.systemd_service:
+    name: invoke-kv.service
+    state: started
+    no_block: true
+  when: invoke_kv_starts | default(false) | bool
+
 - name: Check that the node presents the new certificate
   ansible.builtin.command:
     argv:
@@ -19,7 +26,7 @@
       - "{{ invoke_kv_etc }}/tls/node.pem"
   register: invoke_kv_shown
   until: invoke_kv_shown.rc == 0
-  retries: 10
+  retries: "{{ invoke_kv_wait_s if invoke_kv_starts | default(false) | bool else 10 }}"
   delay: 1
   changed_when: false
   when: not ansible_check_mode

@@ -7,9 +7,10 @@
       - sh
       - -euc
       - |
-        # The archiver reloads its keys when backup.conf changes.
+        # The archiver reloads its keys when backup.conf changes. Earlier releases read the CA again only then, too.
         [ ! -e "$2/backup.conf" ] ||
-          find "$2" -maxdepth 1 '(' -name backup.key -o -name backup.credentials ')' -newer "$2/backup.conf" -exec touch "$2/backup.conf" ';'
+          find "$2" -maxdepth 2 '(' -path "$2/backup.key" -o -path "$2/backup.credentials" -o -path "$2/tls/ca.pem" ')' \
+            -newer "$2/backup.conf" -exec touch "$2/backup.conf" ';'
         is() { systemctl show --property=ActiveState,SubState,StatusText invoke-kv.service | grep -qE "$1"; }
         if is "^StatusText=.*($3)"; then
           systemctl stop invoke-kv.service
