@@ -3,6 +3,7 @@
 import json
 import os
 import select
+import shutil
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -12,6 +13,7 @@ from lab import ROOT, run
 from releases import wait_until
 
 NAME = "kv.example.org"
+PROGRAM = f"{ROOT}/tests/jobs/production_app.mjs"
 BALANCER, KV_HOST, WORKER = 4, 5, 6
 ADDRESSES = {BALANCER: "10.0.0.4", KV_HOST: "10.0.1.1", WORKER: "10.0.1.2"}
 
@@ -22,11 +24,12 @@ def build() -> None:
 
 
 class Application:
-    """The programs are started once, and must outlive every fault."""
+    """The programs must outlive every fault. Only a new CA restarts one of them."""
 
     def __init__(self, example: Example, stack: ExitStack) -> None:
         self.context, self.stack = example.context, stack
-        self.ca = example.directory / "pki/prod/ca.pem"
+        self.ca = Path(self.context.lab.directory, "application-ca.pem")
+        self.install_ca(example.directory / "pki/prod/ca.pem")
         self.hosts_file = Path(self.context.lab.directory, "hosts")
         self.hosts_file.write_text(f"{ADDRESSES[BALANCER]} {NAME}\n")
         self.environment = {
@@ -43,9 +46,18 @@ class Application:
         self.processes: list[subprocess.Popen[str]] = []
         self.start(BALANCER, "haproxy", "-f", f"{ROOT}/packaging/haproxy.cfg")
         wait_until(lambda: ":7301" in self.context.host(BALANCER).execute("ss", "-ltn"), "HAProxy")
-        program = f"{ROOT}/tests/jobs/production_app.mjs"
-        self.kv_host = self.start(KV_HOST, "node", program, "host")
-        self.start(WORKER, "node", program, "worker")
+        self.kv_host = self.start(KV_HOST, "node", PROGRAM, "host")
+        self.start(WORKER, "node", PROGRAM, "worker")
+
+    def install_ca(self, source: Path) -> None:
+        Path(shutil.copy(source, f"{self.ca}.new")).rename(self.ca)
+
+    def restart_kv_host(self) -> None:
+        """Node.js reads NODE_EXTRA_CA_CERTS only at startup, and fetch() depends on it."""
+        placed = self.tell("pause")
+        self.processes.remove(self.kv_host)
+        self.kv_host.kill()
+        self.kv_host = self.start(KV_HOST, "node", PROGRAM, "host", json.dumps(placed))
 
     def on_host(self, number: int, *command: str) -> list[str]:
         """Runs a program of this machine in a host's network. The mount is private to it."""
@@ -59,7 +71,7 @@ class Application:
             env=self.environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=self.stack.enter_context(self.log_of(number).open("w")),
+            stderr=self.stack.enter_context(self.log_of(number).open("a")),
             text=True,
         )
         self.stack.callback(self.stack.enter_context(process).kill)

@@ -62,10 +62,11 @@ class Example:
         self.context.lab.remove_host(number)
         self.context.lab.forget(number)
 
-    def play(self, name: str, *variables: str, fails: bool = False) -> str:
+    def play(self, name: str, *variables: str, fails: bool = False, tags: str = "") -> str:
         started = time.monotonic()
         arguments = [f"--ssh-common-args=-F {self.ssh_config}"]
         arguments += [f"--extra-vars={variable}" for variable in variables]
+        arguments += [f"--tags={tags}"] if tags else []
         inventory = str(self.directory / "hosts.yml")
         output: str = self.context.play(name, *arguments, inventory=inventory, fails=fails)
         self.played.add(name)

@@ -13,10 +13,11 @@ from contextlib import ExitStack
 from application import ADDRESSES, BALANCER, KV_HOST, Application, build
 from context import Context
 from example import Example, check_proc
-from lab import Host
+from lab import Host, run
 from operators import s3_store
 from releases import BACKUP_CONF, NODE_CONF, assert_current_archiver
 from releases import released_package, version_of, wait_until
+from years import create_old_ca
 
 RELEASE = "80b680d4"
 NODES = (1, 2, 3)
@@ -39,6 +40,7 @@ def deploy(example: Example, package: str) -> None:
     text = text.replace("client_sources: [", f"client_sources: [{ADDRESSES[BALANCER]}, ")
     text += "".join(f"{name}: {json.dumps(value)}\n" for name, value in settings.items())
     example.variables.write_text(text)
+    create_old_ca(example)
     example.play("site.yml", json.dumps({"invoke_kv_package_files": [package]}))
     assert_runs(example.context, package)
 
@@ -69,6 +71,28 @@ def back_up_restored_cluster(host: Host, old_listing: str) -> None:
 def upgrade(example: Example, _application: Application) -> None:
     example.play("upgrade.yml")
     assert_runs(example.context, example.context.packages[0])
+
+
+def rotate_ca(example: Example, application: Application) -> None:
+    """Renews the CA and then replaces it. The later power cuts make every program reconnect."""
+    pki = example.directory / "pki/prod"
+    old_ca, old_key = (pki / "ca.pem").read_text(), (pki / "ca.key").read_text()
+    example.play("rotate-certs.yml")
+    run("openssl", "x509", "-checkend", 3650 * 86400, "-in", pki / "ca.pem")
+    assert application.ca.read_text() == old_ca
+    application.pause_and_check("with the CA from before the renewal")
+
+    application.await_orders()
+    example.play("rotate-certs.yml", "authority=true", tags="trust")
+    application.install_ca(pki / "trusted.pem")
+    application.restart_kv_host()
+    application.await_orders()
+    example.play("rotate-certs.yml")
+    application.install_ca(pki / "ca.pem")
+    assert (pki / "ca.key").read_text() != old_key
+    for number in NODES:
+        trusted = example.context.host(number).execute("cat", "/etc/invoke-kv/tls/ca.pem")
+        assert trusted == (pki / "ca.pem").read_text(), trusted
 
 
 def stale_tokens(example: Example, application: Application) -> None:
@@ -149,7 +173,7 @@ def restore(example: Example, application: Application) -> None:
 
 
 def step_production(context: Context) -> None:
-    """an application behind HAProxy survives an upgrade, power cuts, a memory kill and a restore"""
+    """an application behind HAProxy survives an upgrade, a new CA, crashes and a restore"""
     package = released_package(RELEASE)
     build()
     with Example(context) as example, ExitStack() as stack:
@@ -159,7 +183,7 @@ def step_production(context: Context) -> None:
             application.await_orders()
             backup = ("invoke-kv", "backup", "--scheduled", "--now", BACKUP_CONF)
             assert "verified:" in context.host(1).execute(*AS_SERVICE_USER, *backup)
-            for event in (upgrade, stale_tokens, power_cuts, memory_kill, restore):
+            for event in (upgrade, rotate_ca, stale_tokens, power_cuts, memory_kill, restore):
                 application.await_orders()
                 event(example, application)
                 application.await_orders()

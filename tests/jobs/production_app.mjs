@@ -1,7 +1,8 @@
 // The application of ansible/tests/production.py, which knows only the load balancer's name.
 //
-//     node production_app.mjs host      places orders; see serve() for its commands
-//     node production_app.mjs worker    processes them
+//     node production_app.mjs host [PLACED]    places orders, counting on from the JSON in PLACED; see serve()
+//     node production_app.mjs worker           processes them
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -10,7 +11,9 @@ import { Queue, Worker } from "bullmq";
 
 const { connect } = createRequire(import.meta.url)("../../client/nodejs");
 const { KV_HOST: host, KV_TOKEN: token, KV_SERVICE_SECRET: secret, NODE_EXTRA_CA_CERTS: ca } = process.env;
-const connection = { host, port: 7101, username: "app", password: token, tls: {}, db: 1 };
+// Each new connection of BullMQ reads the CA again, as those of the kv package do.
+const tls = { get ca() { return readFileSync(ca); } };
+const connection = { host, port: 7101, username: "app", password: token, tls, db: 1 };
 // The test is about lost and failed calls, so the deadline allows for a busy machine.
 const timeout = 60_000;
 const log = (error) => console.error(new Date().toISOString(), error.message);
@@ -28,7 +31,7 @@ async function serve() {
         http: () => order(overHttp, "http"),
         bullmq: (n) => queue.add("order", {}, { jobId: `order-${n}`, attempts: 100, removeOnComplete: true }),
     };
-    const placed = { addon: 0, http: 0, bullmq: 0 };
+    const placed = { addon: 0, http: 0, bullmq: 0, ...JSON.parse(process.argv[3] ?? "{}") };
     const errors = [];
     let isRunning = false;
     const repeat = async (path) => {
