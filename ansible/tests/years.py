@@ -15,7 +15,6 @@ from clocks import DAY_S, Clocks
 from context import Context
 from example import Example
 from lab import ROOT, Host, run
-from operators import s3_store
 from releases import ARCHIVER, BACKUP_CONF, NODE_CONF, wait_until
 
 YEAR = 365
@@ -36,10 +35,23 @@ def expiry_rules() -> dict[str, tuple[str, int]]:
     return {alert: (metric, int(days)) for alert, metric, days in found}
 
 
+def share_directory(example: Example, path: str) -> str:
+    """Gives all hosts the same directory, as an NFS mount would."""
+    shared = example.directory / "shared"
+    shared.mkdir()
+    shared.chmod(0o777)
+    for host in example.context.lab.hosts.values():
+        host.power_cut()  # A container sees only the mounts that existed when it booted.
+        os.mkdir(host.root + path)
+        run("mount", "--bind", shared, host.root + path)
+        host.boot()
+    return path
+
+
 class Deployment:
     """Three hosts with backups, and an application that has its own copy of the CA."""
 
-    def __init__(self, example: Example, stack: ExitStack, s3_port: int) -> None:
+    def __init__(self, example: Example, stack: ExitStack) -> None:
         self.example, self.context = example, example.context
         self.pki = example.directory / "pki/prod"
         for number in (1, 2, 3):
@@ -51,9 +63,7 @@ class Deployment:
         self.backup_dates: list[str] = []
         settings = {
             "invoke_kv_shards": 2,
-            "invoke_kv_backup_target": s3_store(self.context, port=s3_port),
-            "invoke_kv_backup_access_key": "test:key",
-            "invoke_kv_backup_secret_key": "secret",
+            "invoke_kv_backup_target": share_directory(example, "/srv/backups"),
             "invoke_kv_backup_keep_monthly": KEEP_MONTHLY,
         }
         with example.variables.open("a") as file:
@@ -84,8 +94,8 @@ class Deployment:
         return str(self.first.execute(CLI, *server, *login, "--project", "app", *words)).strip()
 
     def problems(self) -> set[str]:
-        status = json.loads(self.first.execute(CLI, "--json", "cluster", "status"))
-        return {problem["code"] for problem in status["details"]}
+        status = self.first.execute(CLI, "--json", "cluster", "status", check=False).stdout
+        return {problem["code"] for problem in json.loads(status)["details"]}
 
     def days_until_alerts(self) -> dict[str, float]:
         """An alert fires if its value is negative."""
@@ -146,8 +156,8 @@ class Deployment:
         """A write after the backup can be restored."""
         value = f"on-day-{self.clocks.day}."
         self.application(3, "set", "archived", value)
-        restore = (*AS_SERVICE_USER, SERVER, "restore", BACKUP_CONF, "--until", "latest")
-        restore += ("--project", "app", "--config", NODE_CONF)
+        restore = [*AS_SERVICE_USER, SERVER, "restore", BACKUP_CONF, "--until", "latest"]
+        restore += ["--project", "app", "--config", NODE_CONF]
         wait_until(lambda: value in self.first.execute(*restore, check=False).stdout, "the archive")
 
     def check(self, *problems: str) -> None:
@@ -179,7 +189,7 @@ def answer_alerts(deployment: Deployment) -> set[str]:
 def step_calendar(context: Context) -> None:
     """a deployment serves and backs up for eleven years, with only the work that alerts ask for"""
     with Example(context) as example, ExitStack() as stack:
-        deployment = Deployment(example, stack, s3_port=9011)
+        deployment = Deployment(example, stack)
         archivers, clocks = deployment.archivers(), deployment.clocks
         ca_alerts = []
         deployment.check()
@@ -212,7 +222,7 @@ def step_old_ca(context: Context) -> None:
     """rotate-certs.yml renews the short CA of an existing cluster, and repairs an expired one"""
     with Example(context) as example, ExitStack() as stack:
         create_old_ca(example)
-        deployment = Deployment(example, stack, s3_port=9012)
+        deployment = Deployment(example, stack)
         archivers, clocks = deployment.archivers(), deployment.clocks
         example.play("rotate-certs.yml")
         deployment.check()  # The application still has the old CA, and the operator forgets it.
