@@ -17,9 +17,18 @@
       failed_when: false
       check_mode: false
 
+    - name: Read the expiry of the trusted CAs
+      ansible.builtin.command: openssl storeutl -noout -text -certs /etc/invoke-kv/tls/ca.pem
+      register: invoke_kv_authorities
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
     - name: Show the service state
       ansible.builtin.debug:
-        msg: "{{ invoke_kv_unit.stdout_lines + invoke_kv_enddate.stdout_lines }}"
+        msg: "{{ invoke_kv_unit.stdout_lines + invoke_kv_enddate.stdout_lines + ca_dates }}"
+      vars:
+        ca_dates: "{{ invoke_kv_authorities.stdout | regex_findall('Not After *: (.*)') | map('regex_replace', '^', 'CA notAfter=') | list }}"
 
     - name: Query the cluster status
       ansible.builtin.command: invoke-kv --config /etc/invoke-kv/client.conf cluster status
