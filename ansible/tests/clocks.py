@@ -22,8 +22,9 @@ CACHE_S = 1
 
 
 def settings(library: str, offset_file: str) -> str:
+    """The times of files move too, or a backup would take new temporary files for abandoned."""
     return (
-        f"LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE={offset_file} NO_FAKE_STAT=1"
+        f"LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE={offset_file}"
         f" FAKETIME_CACHE_DURATION={CACHE_S} FAKETIME_DONT_FAKE_MONOTONIC=1"
     )
 
