@@ -12,8 +12,8 @@
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e moment=2026-12-20T14:03:07
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e moment=latest
 #
-#   If the target has several histories of the cluster and none continues the others, as after a restore drill, the
-#   playbook lists them before it stops anything. Add -e history=NAME-ID to select one.
+#   If the target has several histories of the cluster and none continues the others, the playbook lists them before it
+#   stops anything. Add -e history=NAME-ID to select one. For a drill, see docs/ansible.md#run-a-restore-drill.
 #
 #   After quorum is permanently lost, from a surviving node. Writes that only the lost nodes had are lost,
 #   even if they were acknowledged. The survivor must have every shard; with invoke_kv_replicas, usually
@@ -124,6 +124,12 @@
         tasks_from: restore_beside.yml
       when: moment != ''
 
+    - name: Show the cluster, the time and the number of keys
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: show_restore.yml
+      when: survivor == '' and not ansible_check_mode
+
 - name: Stop all nodes and move their data aside
   hosts: invoke_kv
   become: true
@@ -221,6 +227,12 @@
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+
+    - name: Show what was restored
+      ansible.builtin.debug:
+        msg: "{{ invoke_kv_restore_summary }}"
+      run_once: true # noqa run-once
+      when: survivor == '' and not ansible_check_mode
 
     - name: Warn that tokens and credentials were restored too
       ansible.builtin.debug:

@@ -96,6 +96,12 @@ bool backups_parse_path(const char *path, struct slice *cluster, int64_t *begun_
     return true;
 }
 
+struct slice backups_history_of(const struct backups_entry *backup) {
+    struct slice history;
+    int64_t begun_s;
+    return backups_parse_path(backup->path, &history, &begun_s) ? history : slice_of("");
+}
+
 /* --- listing ---------------------------------------------------------------------------------- */
 
 static struct backups_entry *add(struct backups *backups, const char *path, int64_t begun_s) {
@@ -176,6 +182,19 @@ enum error_code backups_list(struct store *store, const char *cluster, struct ba
 void backups_free(struct backups *backups) {
     mem_free(backups->entries);
     *backups = (struct backups){0};
+}
+
+enum backup_state backups_state(const struct backups_entry *backup) {
+    if (backup->corruption_found_s != 0) {
+        return BACKUP_STATE_CORRUPT;
+    }
+    if (backup->partial) {
+        return BACKUP_STATE_PARTIAL;
+    }
+    if (backup->restore_verified && !backup->suspect) {
+        return BACKUP_STATE_VERIFIED;
+    }
+    return backup->is_complete ? BACKUP_STATE_UNVERIFIED : BACKUP_STATE_UNFINISHED;
 }
 
 /* --- one backup ------------------------------------------------------------------------------- */

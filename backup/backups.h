@@ -15,6 +15,7 @@
 #pragma once
 
 #include "backup/format/backup.h"
+#include "backup/format/listing.h"
 #include "backup/store/store.h"
 
 #define BACKUPS_VERIFICATION_FILE "proved.json"
@@ -26,7 +27,7 @@ enum {
 
 struct backups_entry {
     char path[BACKUPS_PATH_SIZE]; /* relative to the target */
-    int64_t begun_s;              /* Unix time */
+    int64_t begun_s;              /* Unix time, by the clock of the host that took it */
     uint64_t size;                /* total stored size in bytes */
     bool is_complete;
     bool partial; /* finished without some shards; never `is_complete` or `restore_verified` */
@@ -50,12 +51,17 @@ enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[
                                  struct error *error);
 /* Extracts the cluster and start time. Returns false if `path` is not a backup path. */
 bool backups_parse_path(const char *path, struct slice *cluster, int64_t *begun_s);
+/* Returns the NAME-ID of the history that a backup belongs to. */
+struct slice backups_history_of(const struct backups_entry *backup);
 
-/* Lists the backups of `cluster`, or of all clusters if it is NULL, including unfinished ones. The
- * caller must free the list, even on failure. */
+/* Lists the backups of `cluster`, or of all clusters if it is NULL, including unfinished ones. They
+ * are sorted by date, so use backup/order.h to find the newest. The caller must free the list, even
+ * on failure. */
 enum error_code backups_list(struct store *store, const char *cluster, struct backups *backups,
                              struct error *error);
 void backups_free(struct backups *backups);
+/* Returns the state that listings show. */
+enum backup_state backups_state(const struct backups_entry *backup);
 
 /* Reads a backup's manifest. An empty `path` means that the target itself is the backup. */
 enum error_code backups_read_manifest(struct store *store, const char *path,

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "backup/archived.h"
+#include "backup/order.h"
 #include "base/mem.h"
 #include "base/number.h"
 #include "os/clock.h"
@@ -27,7 +28,7 @@ struct branch {
 
 struct tree {
     struct store *store;
-    const struct backups *backups;
+    struct backups *backups;
     struct branch *branches;
     size_t n;
 };
@@ -35,12 +36,6 @@ struct tree {
 struct slice lineage_name(struct slice history) {
     size_t size = history.size > 1 + ID_DIGITS ? history.size - 1 - ID_DIGITS : 0;
     return size > 0 && history.data[size] == '-' ? slice_make(history.data, size) : slice_of("");
-}
-
-struct slice lineage_history_of(const struct backups_entry *backup) {
-    struct slice history;
-    int64_t begun_s;
-    return backups_parse_path(backup->path, &history, &begun_s) ? history : slice_of("");
 }
 
 bool lineage_includes(const struct lineage_step *step, const struct backup_manifest *manifest) {
@@ -99,9 +94,18 @@ static enum error_code ignore_unreadable(enum error_code code) {
     return backups_is_corruption(code) || code == ERROR_VERSION ? ERROR_NONE : code;
 }
 
-static void note_activity(struct branch *branch, uint64_t time_ms) {
-    branch->begin_ms = time_ms < branch->begin_ms ? time_ms : branch->begin_ms;
-    branch->end_ms = time_ms > branch->end_ms ? time_ms : branch->end_ms;
+/* The other backups could extend the period of the first and the last one only with wrong dates. */
+static void note_backup_dates(const struct backups *backups, struct branch *branch) {
+    uint64_t first_ms = UINT64_MAX;
+    uint64_t last_ms = UINT64_MAX;
+    for (size_t i = 0; i < backups->n; i++) {
+        if (slice_equal(backups_history_of(&backups->entries[i]), branch->history)) {
+            last_ms = (uint64_t)backups->entries[i].begun_s * 1000;
+            first_ms = first_ms == UINT64_MAX ? last_ms : first_ms;
+        }
+    }
+    branch->begin_ms = first_ms < last_ms ? first_ms : last_ms;
+    branch->end_ms = last_ms != UINT64_MAX ? last_ms : 0;
 }
 
 static void note_origin(struct branch *branch, const char *text) {
@@ -139,7 +143,7 @@ static enum error_code read_manifest(const struct tree *tree, struct branch *bra
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < backups->n && code == ERROR_NONE; i++) {
         const struct backups_entry *backup = &backups->entries[is_newest ? backups->n - 1 - i : i];
-        if (is_finished(backup) && slice_equal(lineage_history_of(backup), branch->history)) {
+        if (is_finished(backup) && slice_equal(backups_history_of(backup), branch->history)) {
             code = backups_read_manifest(tree->store, backup->path, manifest, error);
             if (code == ERROR_NONE) {
                 note_manifest(branch, manifest);
@@ -184,13 +188,8 @@ static enum error_code read_branch(const struct tree *tree, struct branch *branc
                                    struct error *error) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     branch->is_read = true;
-    branch->begin_ms = UINT64_MAX;
-    for (size_t i = 0; i < tree->backups->n; i++) {
-        const struct backups_entry *backup = &tree->backups->entries[i];
-        if (slice_equal(lineage_history_of(backup), branch->history)) {
-            note_activity(branch, (uint64_t)backup->begun_s * 1000);
-        }
-    }
+    order_history(tree->store, tree->backups, branch->history);
+    note_backup_dates(tree->backups, branch);
     enum error_code code = read_manifest(tree, branch, false, manifest, error);
     code = code == ERROR_NONE ? read_manifest(tree, branch, true, manifest, error) : code;
     if (code == ERROR_NONE && count_branches(tree, branch->name) > 1) {
@@ -486,7 +485,7 @@ static void put_steps(const struct branch *branch, uint64_t until_ms, struct lin
     }
 }
 
-enum error_code lineage_choose(struct store *store, const struct backups *backups,
+enum error_code lineage_choose(struct store *store, struct backups *backups,
                                const struct lineage_request *request, struct lineage *lineage,
                                struct error *error) {
     struct tree tree = {.store = store,
@@ -500,7 +499,7 @@ enum error_code lineage_choose(struct store *store, const struct backups *backup
     for (size_t i = 0; i < backups->n; i++) {
         const struct backups_entry *backup = &backups->entries[i];
         struct branch *branch =
-            is_finished(backup) ? add_branch(&tree, lineage_history_of(backup)) : NULL;
+            is_finished(backup) ? add_branch(&tree, backups_history_of(backup)) : NULL;
         if (branch != NULL) {
             branch->has_backups = true;
         }

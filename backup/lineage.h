@@ -38,8 +38,9 @@ struct lineage {
 /* Chooses the selected history, or else the cluster's own. If the target has nothing of either, it
  * chooses by name: among the histories that had begun by the requested time, the one that continues
  * all others. Fails with ERROR_MISSING if there is no such history. `backups` lists the whole
- * target; if none of them is finished, the result has no steps. Call lineage_free() in any case. */
-enum error_code lineage_choose(struct store *store, const struct backups *backups,
+ * target; if none of them is finished, the result has no steps. Those of the steps are put in the
+ * order of their history. Call lineage_free() in any case. */
+enum error_code lineage_choose(struct store *store, struct backups *backups,
                                const struct lineage_request *request, struct lineage *lineage,
                                struct error *error);
 /* Prints the histories that the user must choose from, if lineage_choose() found any. */
@@ -48,7 +49,5 @@ void lineage_free(struct lineage *lineage);
 
 /* Returns the NAME of a NAME-ID, or an empty slice if `history` has another form. */
 struct slice lineage_name(struct slice history);
-/* Returns the NAME-ID of the history that a backup belongs to. */
-struct slice lineage_history_of(const struct backups_entry *backup);
 /* Whether a backup of the step's history contains nothing from after the branch. */
 bool lineage_includes(const struct lineage_step *step, const struct backup_manifest *manifest);

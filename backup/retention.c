@@ -1,33 +1,54 @@
 #include "backup/retention.h"
 
+#include <stdlib.h>
+
 enum { DAY = 24 * 3600 };
 
 /* --- the recovery window ---------------------------------------------------------------------- */
 
+/* A backup that is dated in the future is kept for years, and must not keep the archive with it. If
+ * most backups are, this host's clock is the wrong one. */
+static bool is_clock_behind(const struct backups *backups, int64_t now_s) {
+    size_t n_future = 0;
+    for (size_t i = 0; i < backups->n; i++) {
+        n_future += schedule_is_future(&backups->entries[i], now_s);
+    }
+    return n_future > 0 && 2 * n_future >= backups->n;
+}
+
 /* The first backup on the day of the oldest kept one, so that a second backup on that day does not
  * shorten the window. */
-static size_t default_window_start(const struct backups *backups, const bool *keeps) {
+static size_t default_window_start(const struct backups *backups, const bool *keeps,
+                                   int64_t now_s) {
+    const struct backups_entry *entries = backups->entries;
     size_t oldest = 0;
     size_t start = 0;
-    while (oldest < backups->n && !(keeps[oldest] && backups->entries[oldest].is_complete)) {
+    while (oldest < backups->n && (!keeps[oldest] || !entries[oldest].is_complete ||
+                                   schedule_is_future(&entries[oldest], now_s))) {
         oldest++;
     }
     while (start < oldest && oldest < backups->n &&
-           backups->entries[start].begun_s / DAY < backups->entries[oldest].begun_s / DAY) {
+           (entries[start].begun_s / DAY < entries[oldest].begun_s / DAY ||
+            schedule_is_future(&entries[start], now_s))) {
         start++;
     }
     return start;
 }
 
-/* The newest verified backup that can restore `since_s`, or else the oldest backup. */
-static size_t window_start(const struct retention_input *input, int64_t since_s) {
-    for (size_t i = input->backups->n; i-- > 0;) {
-        if (input->backups->entries[i].restore_verified &&
-            input->details[i].restorable_from_s <= since_s) {
-            return i;
+/* The newest verified backup that can restore `since_s`, or else the oldest backup. One that is
+ * dated before an older backup has a wrong date, and may be too new. */
+static size_t window_start(const struct retention_input *input, int64_t since_s, int64_t now_s) {
+    size_t start = 0;
+    int64_t latest_s = INT64_MIN;
+    for (size_t i = 0; i < input->backups->n; i++) {
+        const struct backups_entry *backup = &input->backups->entries[i];
+        int64_t from_s = input->details[i].restorable_from_s;
+        if (backup->restore_verified && !schedule_is_future(backup, now_s) && from_s >= latest_s) {
+            latest_s = from_s;
+            start = from_s <= since_s ? i : start;
         }
     }
-    return 0;
+    return start;
 }
 
 /* Whether the kept backup `base` and the archive make the newer backup `i` unnecessary. One backup
@@ -37,7 +58,7 @@ static bool base_supersedes_backup(const struct retention_input *input, size_t b
                                    unsigned days) {
     const struct backups_entry *entries = input->backups->entries;
     return base < i && input->details[base].gapless_range == input->details[i].gapless_range &&
-           (days == 0 || entries[i].begun_s - entries[base].begun_s < (int64_t)days * DAY);
+           (days == 0 || llabs(entries[i].begun_s - entries[base].begun_s) < (int64_t)days * DAY);
 }
 
 /* An unverified backup can be the only base of a stretch, but never replaces a verified one. */
@@ -86,8 +107,9 @@ const struct backups_entry *retention_plan(const struct retention_input *input,
     const struct backups *backups = input->backups;
     schedule_retain(backups, keep, now_s, keeps);
     int64_t since_s = schedule_clamp_now(backups, now_s) - (int64_t)archive_days * DAY;
-    size_t start =
-        archive_days > 0 ? window_start(input, since_s) : default_window_start(backups, keeps);
+    size_t start = is_clock_behind(backups, now_s) ? 0
+                   : archive_days > 0              ? window_start(input, since_s, now_s)
+                                                   : default_window_start(backups, keeps, now_s);
     if (input->has_archive || archive_days > 0) {
         keep_base_backups(input, start, archive_days, keeps);
     }

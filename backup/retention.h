@@ -24,8 +24,8 @@ struct retention_input {
 };
 
 /* Reads the manifests and finds the gaps in the archive of `cluster` (retention_input.c).
- * split_indexes[shard] is the log index of the split that created the shard, or 0 if there was none
- * or it is unknown. The caller frees input->details, also after an error. */
+ * For split_indexes, see archive_ranges_find(). The caller frees input->details, also after an
+ * error. */
 enum error_code retention_read(struct store *store, const char *cluster,
                                const struct backups *backups,
                                const uint64_t split_indexes[LIMIT_SHARDS],

@@ -31,13 +31,14 @@ int64_t schedule_last_due_time(int64_t now_s, unsigned at_minute) {
     return due_s;
 }
 
-static bool is_future(const struct backups_entry *backup, int64_t now_s) {
+bool schedule_is_future(const struct backups_entry *backup, int64_t now_s) {
     return backup->begun_s > now_s + CLOCK_SKEW_MAX_S;
 }
 
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s) {
     for (size_t i = backups->n; i-- > 0;) {
-        if (backups->entries[i].restore_verified && !is_future(&backups->entries[i], now_s)) {
+        if (backups->entries[i].restore_verified &&
+            !schedule_is_future(&backups->entries[i], now_s)) {
             return &backups->entries[i];
         }
     }
@@ -46,7 +47,8 @@ const struct backups_entry *schedule_newest(const struct backups *backups, int64
 
 const struct backups_entry *schedule_newest_complete(const struct backups *backups, int64_t now_s) {
     for (size_t i = backups->n; i-- > 0;) {
-        if (backups_is_usable(&backups->entries[i]) && !is_future(&backups->entries[i], now_s)) {
+        if (backups_is_usable(&backups->entries[i]) &&
+            !schedule_is_future(&backups->entries[i], now_s)) {
             return &backups->entries[i];
         }
     }
@@ -55,7 +57,7 @@ const struct backups_entry *schedule_newest_complete(const struct backups *backu
 
 const struct backups_entry *schedule_newest_partial(const struct backups *backups, int64_t now_s) {
     for (size_t i = backups->n; i-- > 0;) {
-        if (backups->entries[i].partial && !is_future(&backups->entries[i], now_s)) {
+        if (backups->entries[i].partial && !schedule_is_future(&backups->entries[i], now_s)) {
             return &backups->entries[i];
         }
     }
@@ -67,7 +69,8 @@ enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, i
     enum schedule_step step = SCHEDULE_CREATE;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (is_future(backup, now_s) || backup->corruption_found_s != 0 || backup->partial) {
+        if (schedule_is_future(backup, now_s) || backup->corruption_found_s != 0 ||
+            backup->partial) {
             continue;
         }
         if (backup->restore_verified) { /* older backups do not matter */
@@ -107,18 +110,26 @@ static int64_t month_of(int64_t time_s) {
     return (int64_t)parts.tm_year * 12 + parts.tm_mon;
 }
 
-/* Keeps the newest backup of each of the newest periods that have one. */
+/* Keeps the newest backup of each of the latest periods that have one. After a wrong clock, the
+ * backups of a period are not adjacent, and it must still count only once. */
 static void keep_periods(const struct backups *backups, unsigned periods,
                          int64_t (*period_of)(int64_t time_s), int64_t now_s, bool *keeps) {
-    int64_t seen = INT64_MAX;
-    for (size_t i = backups->n; i-- > 0 && periods > 0;) {
-        const struct backups_entry *backup = &backups->entries[i];
-        if (backup->restore_verified && !is_future(backup, now_s) &&
-            period_of(backup->begun_s) != seen) {
-            seen = period_of(backup->begun_s);
-            keeps[i] = true;
-            periods--;
+    for (int64_t before = INT64_MAX; periods > 0 && before != INT64_MIN; periods--) {
+        int64_t latest = INT64_MIN;
+        size_t chosen = 0;
+        for (size_t i = 0; i < backups->n; i++) {
+            const struct backups_entry *backup = &backups->entries[i];
+            int64_t period = period_of(backup->begun_s);
+            if (backup->restore_verified && !schedule_is_future(backup, now_s) && period < before &&
+                period >= latest) {
+                latest = period;
+                chosen = i;
+            }
         }
+        if (latest != INT64_MIN) {
+            keeps[chosen] = true;
+        }
+        before = latest;
     }
 }
 
@@ -129,7 +140,7 @@ void schedule_retain(const struct backups *backups, const struct retention_count
     unsigned n_partial = 0;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        bool is_superseded = newest != NULL && newest->begun_s >= backup->begun_s;
+        bool is_superseded = newest != NULL && newest >= backup;
         if (backup->corruption_found_s != 0) {
             keeps[i] = !is_superseded || backup->corruption_found_s > now_s - CORRUPT_RETENTION_S;
             continue;
@@ -137,10 +148,10 @@ void schedule_retain(const struct backups *backups, const struct retention_count
         bool is_recent =
             !backup->restore_verified && backup->begun_s > now_s - UNVERIFIED_RETENTION;
         bool is_waiting = backup->is_complete && !backup->restore_verified && !is_superseded;
-        keeps[i] = backup == newest || is_future(backup, now_s) || is_recent ||
+        keeps[i] = backup == newest || schedule_is_future(backup, now_s) || is_recent ||
                    (is_waiting && n_waiting <= keep->daily) ||
                    (backup->partial && !is_superseded && n_partial <= keep->daily);
-        n_partial += backup->partial && !is_future(backup, now_s);
+        n_partial += backup->partial && !schedule_is_future(backup, now_s);
         n_waiting += is_waiting;
     }
     keep_periods(backups, keep->daily, day_of, now_s, keeps);
@@ -152,7 +163,7 @@ int64_t schedule_clamp_now(const struct backups *backups, int64_t now_s) {
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (backup->restore_verified && backup != newest && !is_future(backup, now_s)) {
+        if (backup->restore_verified && backup != newest && !schedule_is_future(backup, now_s)) {
             return backup->begun_s + DAY < now_s ? backup->begun_s + DAY : now_s;
         }
     }

@@ -1,8 +1,8 @@
 /* Decides when a scheduled backup is due and which backups to keep. Does no I/O.
  *
  * Hosts check at different times and decide only from the contents of the backup target, so they
- * need no leader or failure detection. Because clocks can be wrong, a backup dated in the future is
- * ignored but kept. */
+ * need no leader or failure detection. Because clocks can be wrong, "newest" refers to the order of
+ * the list, which is that of the history, and a backup dated in the future is ignored but kept. */
 #pragma once
 
 #include "backup/backups.h"
@@ -37,6 +37,7 @@ void schedule_retain(const struct backups *backups, const struct retention_count
  * that jumps ahead does not expire the archive. */
 int64_t schedule_clamp_now(const struct backups *backups, int64_t now_s);
 
+bool schedule_is_future(const struct backups_entry *backup, int64_t now_s);
 /* Returns the newest usable backup, verified or not, that is not dated in the future, or NULL. */
 const struct backups_entry *schedule_newest_complete(const struct backups *backups, int64_t now_s);
 /* Returns the newest partial backup that is not dated in the future, or NULL. */

@@ -134,6 +134,8 @@ struct arguments {
     struct replay_slot_filter staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
     const char *project;     /* of restore, or NULL: all */
+    bool undoes_clear;       /* restore --undo-clear */
+    struct undo_request undo;
     bool detailed_exit_code; /* of restore, by its exit status */
 };
 
@@ -165,6 +167,9 @@ static void print_usage(FILE *to) {
         "                    invoke-kv import; the node may be running; --config is optional\n"
         "  --own-history NAME-ID\n"
         "                    with --project: the running cluster; default: the data directory's\n"
+        "  --undo-clear MARKER,SECONDS[,TIME]\n"
+        "                    with --project and --own-history: write only the keys that a clear\n"
+        "                    deleted; used by invoke-kv project undo-clear\n"
         "  --stage SHARD,SLOT\n"
         "                    restore only this shard, as a copy that a recovery can use\n"
         "  --detailed-exit-code\n"
@@ -249,6 +254,9 @@ static int run_tool(const struct arguments *given, const struct config *config) 
     if (given->stages) {
         return offline_stage(&given->restore_source, given->staged, config);
     }
+    if (given->undoes_clear) {
+        return offline_undo_clear(&given->restore_source, given->project, &given->undo, config);
+    }
     if (given->project != NULL) {
         return offline_restore_project(&given->restore_source, given->project, config);
     }
@@ -317,6 +325,18 @@ static bool parse_stage(const char *text, struct arguments *given) {
     return given->stages;
 }
 
+static bool parse_undo_clear(const char *text, struct arguments *given) {
+    struct slice list = slice_of(text);
+    given->undoes_clear =
+        number_parse_range(slice_cut(&list, ','), 0, INT64_MAX, &given->undo.marker) &&
+        number_parse_range(slice_cut(&list, ','), 0, INT32_MAX, &given->undo.wait_s);
+    given->undo.time = list.size > 0 ? (const char *)list.data : NULL;
+    if (!given->undoes_clear) {
+        fputs("invoke-kvd: --undo-clear takes MARKER,SECONDS[,TIME]\n", stderr);
+    }
+    return given->undoes_clear;
+}
+
 static bool parse_discard(const char *text, struct arguments *given) {
     struct slice list = slice_of(text);
     uint64_t shard = 0;
@@ -366,6 +386,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_PROJECT,
         OPT_OWN_HISTORY,
         OPT_STAGE,
+        OPT_UNDO_CLEAR,
         OPT_DETAILED_EXIT_CODE,
         OPT_VERSIONS_ABOVE,
         OPT_HELP_CONFIG,
@@ -385,6 +406,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"allow-corrupt", no_argument, NULL, OPT_ALLOW_CORRUPT},
         {"discard", required_argument, NULL, OPT_DISCARD},
         {"stage", required_argument, NULL, OPT_STAGE},
+        {"undo-clear", required_argument, NULL, OPT_UNDO_CLEAR},
         {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
         {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
         {"versions-above", required_argument, NULL, OPT_VERSIONS_ABOVE},
@@ -422,6 +444,11 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             break;
         case OPT_STAGE:
             if (!parse_stage(optarg, given)) {
+                return EXIT_USAGE;
+            }
+            break;
+        case OPT_UNDO_CLEAR:
+            if (!parse_undo_clear(optarg, given)) {
                 return EXIT_USAGE;
             }
             break;
@@ -468,6 +495,16 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
     }
     if (given->restore_source.own_history != NULL && given->project == NULL) {
         fputs("invoke-kvd: --own-history applies only to restore --project\n", stderr);
+        return EXIT_USAGE;
+    }
+    const struct source_request *source = &given->restore_source;
+    if (given->undoes_clear &&
+        (source->own_history == NULL || source->until != NULL || source->cluster != NULL ||
+         source->discards != NULL || given->stages)) {
+        fputs(
+            "invoke-kvd: --undo-clear requires --project and --own-history, and excludes --until, "
+            "--cluster, --discard and --stage\n",
+            stderr);
         return EXIT_USAGE;
     }
     if (given->tool != NULL) {

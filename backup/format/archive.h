@@ -40,6 +40,13 @@ enum {
     ARCHIVE_ENTRY_HEADER_SIZE = 8 + 8 + 4 + 4 + 4
 };
 
+/* While nothing is written, an empty file at this interval records the time that has passed. */
+enum { ARCHIVE_IDLE_INTERVAL_MS = 30000 };
+
+/* `project undo-clear` deletes a key with this name after the prefix of internal keys, and waits
+ * until the archive has that deletion. The argument is a random uint64_t. */
+#define ARCHIVE_MARKER_FORMAT "archive-marker:%" PRIu64
+
 enum archive_kind { ARCHIVE_COMMANDS = 1, ARCHIVE_BARRIER = 2, ARCHIVE_CONFIG = 3 };
 
 struct archive_entry {

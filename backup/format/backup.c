@@ -85,6 +85,15 @@ static unsigned format_of(const struct backup_manifest *manifest) {
     return 1;
 }
 
+uint64_t backup_newest_wall_ms(const struct backup_manifest *manifest) {
+    uint64_t newest_ms = 0;
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        uint64_t own_ms = backup_wall_ms(&manifest->shards[i]);
+        newest_ms = own_ms > newest_ms ? own_ms : newest_ms;
+    }
+    return newest_ms;
+}
+
 uint64_t backup_bytes(const struct backup_manifest *manifest) {
     uint64_t bytes = 0;
     for (unsigned i = 0; i < manifest->n_shards; i++) {

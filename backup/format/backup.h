@@ -114,6 +114,8 @@ bool backup_is_partial(const char *dir);
 enum error_code backup_read_manifest(const char *dir, struct backup_manifest *manifest,
                                      struct error *error);
 
+/* Returns the wall time of the newest entry in any shard. Earlier times need an older backup. */
+uint64_t backup_newest_wall_ms(const struct backup_manifest *manifest);
 /* Returns the total size of all shards' files. */
 uint64_t backup_bytes(const struct backup_manifest *manifest);
 

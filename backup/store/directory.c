@@ -193,7 +193,8 @@ static void visit_directory_entry(struct listing *listing, const char *name, con
         status.st_mode = 0; /* removed concurrently */
     }
     if (strncmp(last, STORE_TEMPORARY_PREFIX, sizeof STORE_TEMPORARY_PREFIX - 1) == 0) {
-        if (S_ISREG(status.st_mode) && clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
+        if (!listing->store->target.is_read_only && S_ISREG(status.st_mode) &&
+            clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
             (void)fs_unlink(path);
         }
     } else if (S_ISDIR(status.st_mode) && is_either_prefix(name, listing->prefix)) {

@@ -11,7 +11,7 @@
 
 enum { SETTINGS_FILE_BYTES_MAX = 64 * 1024, KEEP_MAX = 1000 };
 
-enum kind { TEXT, COUNT, TIME_OF_DAY, RATE };
+enum kind { TEXT, COUNT, TIME_OF_DAY, RATE, FLAG };
 
 #define KEY(kind, field)                                                                           \
     { #field, kind, offsetof(struct backup_settings, field) }
@@ -33,6 +33,7 @@ static const struct key {
     KEY(COUNT, keep_weekly),
     KEY(COUNT, keep_monthly),
     KEY(COUNT, keep_archive_days),
+    KEY(FLAG, read_only),
 };
 enum { KEYS = sizeof keys / sizeof keys[0] };
 
@@ -49,6 +50,13 @@ static enum error_code parse_count_setting(struct slice value, unsigned *to, str
     }
     *to = (unsigned)number;
     return ERROR_NONE;
+}
+
+static enum error_code parse_flag_setting(struct slice value, bool *to, struct error *error) {
+    *to = slice_equal_nocase(value, "yes");
+    return *to || slice_equal_nocase(value, "no")
+               ? ERROR_NONE
+               : error_set(error, ERROR_INVALID, "expected yes or no");
 }
 
 /* A number with KiB, MiB or GiB. */
@@ -147,6 +155,8 @@ static enum error_code take_value(struct backup_settings *settings, const struct
         return parse_count_setting(line->value, field, error);
     case TIME_OF_DAY:
         return parse_time_setting(line->value, field, error);
+    case FLAG:
+        return parse_flag_setting(line->value, field, error);
     case RATE:
         break;
     }

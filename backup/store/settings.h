@@ -18,6 +18,7 @@ struct backup_settings {
     unsigned keep_weekly;
     unsigned keep_monthly;
     unsigned keep_archive_days; /* 0: as long as the oldest backup */
+    bool read_only;             /* the target is only a source of restores */
 };
 
 /* Errors include `name` and the line number. The caller must free the settings even on failure, in

@@ -36,6 +36,7 @@ static enum error_code parse_settings(const char *path, struct target *target,
     code = code == ERROR_NONE ? target_parse(settings.target, target, error) : code;
     if (code == ERROR_NONE) {
         target->must_exist = true;
+        target->is_read_only = settings.read_only;
         move_if_unset(&target->key_file, &settings.key_file);
         move_if_unset(&target->credentials, &settings.credentials);
     }
@@ -137,11 +138,20 @@ static enum error_code check_name(const char *name, struct error *error) {
     return ERROR_NONE;
 }
 
+/* Every function that changes the target begins with this. */
+static enum error_code check_writable(const struct store *store, struct error *error) {
+    return store->target.is_read_only
+               ? error_set(error, ERROR_NOPERM,
+                           "the backup target cannot be changed: its settings have read_only = yes")
+               : ERROR_NONE;
+}
+
 /* --- putting ---------------------------------------------------------------------------------- */
 
 static enum error_code put(struct store *store, const char *name, struct source *source,
                            struct error *error) {
-    enum error_code code = check_name(name, error);
+    enum error_code code = check_writable(store, error);
+    code = code == ERROR_NONE ? check_name(name, error) : code;
     if (code != ERROR_NONE || store->secret.size == 0) {
         return code != ERROR_NONE ? code : store->kind->put(store, name, source, error);
     }
@@ -173,7 +183,8 @@ enum error_code store_put_file(struct store *store, const char *name, const char
 
 enum error_code store_copy(struct store *store, const char *from, const char *to,
                            struct error *error) {
-    enum error_code code = check_name(from, error);
+    enum error_code code = check_writable(store, error);
+    code = code == ERROR_NONE ? check_name(from, error) : code;
     code = code == ERROR_NONE ? check_name(to, error) : code;
     return code == ERROR_NONE ? store->kind->copy(store, from, to, error) : code;
 }
@@ -336,13 +347,15 @@ void store_list_free(struct store_list *list) {
 }
 
 enum error_code store_reclaim_space(struct store *store, const char *prefix, struct error *error) {
-    return store->kind->reclaim_space != NULL ? store->kind->reclaim_space(store, prefix, error)
-                                              : ERROR_NONE;
+    enum error_code code = check_writable(store, error);
+    return code == ERROR_NONE && store->kind->reclaim_space != NULL
+               ? store->kind->reclaim_space(store, prefix, error)
+               : code;
 }
 
 enum error_code store_remove_all(struct store *store, const struct store_list *list,
                                  struct error *error) {
-    enum error_code code = ERROR_NONE;
+    enum error_code code = check_writable(store, error);
     for (size_t i = 0; i < list->n && code == ERROR_NONE; i++) {
         code = check_name(list->entries[i].name, error);
     }

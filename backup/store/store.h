@@ -14,7 +14,7 @@
  * All calls block, and a store is not thread-safe. Besides ERROR_IO, calls can fail with:
  *
  *   ERROR_MISSING   the file does not exist
- *   ERROR_NOPERM    the target denies access
+ *   ERROR_NOPERM    the target denies access, or its settings file makes it read-only
  *   ERROR_CORRUPT   an encrypted file was modified, truncated or renamed
  *   ERROR_MISMATCH  the key is wrong, missing for an encrypted file, or given for a plaintext file
  *   ERROR_TOOBIG    the file exceeds the `size_max` of store_get()

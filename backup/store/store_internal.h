@@ -14,6 +14,7 @@ struct target {
     bool is_s3;
     /* Set for targets from a settings file, whose directory the operator must create. */
     bool must_exist;
+    bool is_read_only;
     char *path; /* the directory, or the S3 prefix, which is empty or ends with a slash */
     char *bucket;
     char *endpoint; /* such as https://host:9000, without a / at its end */

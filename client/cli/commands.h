@@ -126,6 +126,7 @@ int run_project_create(struct cli *cli, const struct arguments *arguments);
 int run_project_list(struct cli *cli, const struct arguments *arguments);
 int run_project_info(struct cli *cli, const struct arguments *arguments);
 int run_project_restore(struct cli *cli, const struct arguments *arguments);
+int run_project_undo_clear(struct cli *cli, const struct arguments *arguments);
 int run_project_delete(struct cli *cli, const struct arguments *arguments);
 int run_project_limits(struct cli *cli, const struct arguments *arguments);
 int run_project_quota(struct cli *cli, const struct arguments *arguments);

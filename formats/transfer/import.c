@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "formats/input/field.h"
 #include "formats/transfer/import_internal.h"
 #include "os/clock.h"
 
@@ -178,6 +179,10 @@ static int convert_entry(struct importer *importer, struct entry *entry) {
     if (importer->keyv_converter.kind == KEYV_NONE &&
         (format == ENTRIES_TABLE || format == ENTRIES_ARRAY)) {
         importer->keyv_converter.kind = KEYV_PREFIXES;
+    }
+    if (importer->ttl_origin_ms != 0 && entry->ttl_ms > 0) {
+        entry->expires_ms = importer->ttl_origin_ms + field_clamp_ttl(entry->ttl_ms);
+        entry->ttl_ms = 0;
     }
     int64_t now_ms = (int64_t)clock_wall_ms();
     enum keyv_result result = entry_resolve_expiry(entry, now_ms)

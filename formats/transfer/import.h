@@ -104,6 +104,8 @@ struct importer {
     struct import_consent consent;
     bool has_one_database; /* the user has chosen a database, so the file must not name any */
     unsigned database;     /* the chosen one, or 0 */
+    int64_t
+        ttl_origin_ms; /* the Unix time that the file's TTLs count from; 0: when they are read */
     size_t queue_rows_max;
     size_t queue_bytes_max;
     size_t transaction_bytes_max; /* a larger row is sent alone */

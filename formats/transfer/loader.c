@@ -145,17 +145,23 @@ void loader_add_expiry(struct runner *runner, struct slice key, int64_t ttl_ms) 
     runner->add(runner, ttl_ms > 0 ? 3 : 2, argv);
 }
 
-static void add_string(struct runner *runner, const struct entry *entry) {
+static void add_string(const struct loader *loader, const struct entry *entry) {
     char ttl[NUMBER_SIZE];
-    const struct slice argv[] = {slice_of("SET"), entry->key, entry->value, slice_of("PX"),
-                                 format_number(ttl, field_clamp_ttl(entry->ttl_ms))};
-    runner->add(runner, entry->ttl_ms > 0 ? 5 : 3, argv);
+    struct slice argv[6] = {slice_of("SET"), entry->key, entry->value, slice_of("PX"),
+                            format_number(ttl, field_clamp_ttl(entry->ttl_ms))};
+    size_t argc = entry->ttl_ms > 0 ? 5 : 3;
+    if (loader->keeps_existing) {
+        argv[argc++] = slice_of("NX");
+    }
+    loader->runner->add(loader->runner, argc, argv);
 }
 
 /* Only RENAME touches the real key, and it fails if the temporary key was not created. */
-static void add_rename(struct runner *runner, struct slice from, const struct entry *piece) {
+static void add_rename(const struct loader *loader, struct slice from, const struct entry *piece) {
+    struct runner *runner = loader->runner;
+    struct slice rename = slice_of(loader->keeps_existing ? "RENAMENX" : "RENAME");
     loader_add_expiry(runner, from, piece->ttl_ms);
-    runner->add(runner, 3, (const struct slice[]){slice_of("RENAME"), from, piece->key});
+    runner->add(runner, 3, (const struct slice[]){rename, from, piece->key});
     runner_add_key(runner, "DEL", from);
 }
 
@@ -167,12 +173,12 @@ void loader_add(struct loader *loader, const struct entry *piece) {
     struct runner *runner = loader->runner;
     const struct chunk *chunk = &piece->chunk;
     if (chunk->type == NULL) {
-        add_string(runner, piece);
+        add_string(loader, piece);
         return;
     }
     if (chunk_is_whole(chunk)) {
         loader_add_elements(runner, loader_scratch_key(loader), piece);
-        add_rename(runner, loader_scratch_key(loader), piece);
+        add_rename(loader, loader_scratch_key(loader), piece);
         return;
     }
     struct slice key = staging_key(loader);
@@ -181,7 +187,7 @@ void loader_add(struct loader *loader, const struct entry *piece) {
         loader_add_elements(runner, key, piece);
         loader_add_expiry(runner, key, STAGING_TTL_MS);
     } else if (!chunk->is_discarded) {
-        add_rename(runner, key, piece);
+        add_rename(loader, key, piece);
     }
 }
 
@@ -191,6 +197,7 @@ struct runner_result loader_result(struct loader *loader, const struct chunk *ch
     struct runner *runner = loader->runner;
     struct runner_result result = runner->next(runner);
     if (chunk->type == NULL || chunk->is_discarded) {
+        loader->n_kept += result.type == RUNNER_NIL;
         return result;
     }
     if (chunk->number > 0 && result.type == RUNNER_INTEGER && result.integer == 0) {
@@ -200,6 +207,8 @@ struct runner_result loader_result(struct loader *loader, const struct chunk *ch
     }
     for (int n = chunk->has_more ? 2 : 3; n > 0; n--) {
         struct runner_result next = runner->next(runner);
+        bool is_rename = !chunk->has_more && n == 2;
+        loader->n_kept += is_rename && next.type == RUNNER_INTEGER && next.integer == 0;
         result = result.type == RUNNER_ERROR ? result : next;
     }
     if (!chunk_is_whole(chunk)) {

@@ -19,6 +19,8 @@ struct loader {
     uint64_t next_piece;       /* the one that may be written next; 0 after a failure */
     bool may_have_staging_key; /* the temporary key may exist in `staging_database` */
     unsigned staging_database;
+    bool keeps_existing; /* The caller may set this, so that no key is overwritten. */
+    uint64_t n_kept;     /* the keys that were not stored for that reason */
 };
 
 /* Passes the pieces of an entry to `each`. A string or a small collection is a single piece. */

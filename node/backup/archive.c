@@ -492,6 +492,10 @@ static void take_report(struct archive *archive, const struct archive_request *r
     *request->incomplete = (struct incomplete_reports){0};
     uint64_t known = archive->writer == request->writer ? archive->archiver_gap_count : 0;
     archive->gaps += request->gaps > known ? request->gaps - known : 0;
+    if (request->gaps > known) {
+        ledger_close_window(archive->ledger);
+    }
+    ledger_extend_window(archive->ledger, request->age_ms);
     archive->writer = request->writer;
     archive->archiver_gap_count = request->gaps;
     archive->reported_ms = now_ms;

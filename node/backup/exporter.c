@@ -320,8 +320,12 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
     if (request->kind == BACKUP_BEGIN || request->kind == BACKUP_FILES) {
         return begin_backup(exporter, request, out, error);
     }
+    if (request->kind == BACKUP_SHOW) {
+        ledger_write_listing(exporter->ledger, out, version);
+        return ERROR_NONE;
+    }
     if (request->kind == BACKUP_VERIFIED || request->kind == BACKUP_PLAN ||
-        request->kind == BACKUP_FORGET) {
+        request->kind == BACKUP_LIST || request->kind == BACKUP_FORGET) {
         if (request->kind == BACKUP_FORGET) {
             archive_stop_retention(exporter->archive);
         }

@@ -6,9 +6,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "backup/format/archive.h"
+#include "backup/format/listing.h"
 #include "base/crc32c.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "protocol/resp.h"
 
 /* The file: "IKVBACK1", the fields of struct verified_backup as u64, and a CRC-32C as u32. */
 static const char magic[] = "IKVBACK1";
@@ -40,6 +43,8 @@ struct ledger {
     struct local_path path;
     struct verified_backup verified;
     struct backup_schedule schedule;
+    struct backup_listing listing;
+    uint64_t listed_ms; /* the wall time at which it was reported, or 0 */
     unsigned n_failures;
     struct backup_failure failures[FAILURES_MAX];
     bool is_writing; /* meanwhile, the thread pool owns `written` */
@@ -164,7 +169,14 @@ void ledger_record(struct ledger *ledger, const struct backup_request *request) 
             (struct backup_schedule){.newest_s = request->begun_s, .next_s = request->next_s};
         return;
     }
+    if (request->kind == BACKUP_LIST) {
+        ledger->listing = *request->listing;
+        ledger->listed_ms = clock_wall_ms();
+        return;
+    }
     if (request->kind == BACKUP_FORGET) {
+        memset(&ledger->listing, 0, sizeof ledger->listing);
+        ledger->listed_ms = 0;
         ledger->schedule = (struct backup_schedule){0};
         *verified = (struct verified_backup){0};
         ledger_clear_failures(ledger, BACKUP_TASK_BACKUP);
@@ -182,6 +194,54 @@ void ledger_record(struct ledger *ledger, const struct backup_request *request) 
     if (memcmp(verified, &before, sizeof before) != 0) {
         save(ledger);
     }
+}
+
+void ledger_extend_window(struct ledger *ledger, uint64_t archive_age_ms) {
+    /* While nothing is written, the archiver reports progress that no file records yet. */
+    enum { UNRECORDED_MS = ARCHIVE_IDLE_INTERVAL_MS + 5000 };
+    struct restore_window *window = &ledger->listing.windows[0];
+    uint64_t now_ms = clock_wall_ms();
+    uint64_t behind_ms = archive_age_ms + UNRECORDED_MS;
+    if (ledger->listing.is_open && now_ms > behind_ms && now_ms - behind_ms > window->to_ms) {
+        window->to_ms = now_ms - behind_ms;
+    }
+}
+
+void ledger_close_window(struct ledger *ledger) {
+    ledger->listing.is_open = false;
+}
+
+static void write_windows(const struct backup_listing *listing, struct buffer *out, int version) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < listing->n_windows; i++) {
+        n += listing->windows[i].from_ms <= listing->windows[i].to_ms;
+    }
+    resp_write_array_field(out, "windows", n);
+    for (unsigned i = 0; i < listing->n_windows; i++) {
+        const struct restore_window *window = &listing->windows[i];
+        if (window->from_ms <= window->to_ms) {
+            resp_write_map(out, 2, version);
+            resp_write_number_field(out, "from_ms", window->from_ms);
+            resp_write_number_field(out, "to_ms", window->to_ms);
+        }
+    }
+}
+
+void ledger_write_listing(const struct ledger *ledger, struct buffer *out, int version) {
+    const struct backup_listing *listing = &ledger->listing;
+    resp_write_map(out, 4, version);
+    resp_write_number_field(out, "listed_ms", ledger->listed_ms);
+    resp_write_number_field(out, "total", listing->total);
+    resp_write_array_field(out, "backups", listing->n_backups);
+    for (unsigned i = 0; i < listing->n_backups; i++) {
+        const struct listed_backup *backup = &listing->backups[i];
+        resp_write_map(out, 4, version);
+        resp_write_text_field(out, "name", backup->name);
+        resp_write_text_field(out, "state", backup_state_name(backup->state));
+        resp_write_number_field(out, "begun_ms", backup->begun_ms);
+        resp_write_number_field(out, "bytes", backup->bytes);
+    }
+    write_windows(listing, out, version);
 }
 
 void ledger_fill_status(const struct ledger *ledger, struct status *to) {

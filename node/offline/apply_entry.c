@@ -9,6 +9,7 @@
 struct progress {
     unsigned shard;
     struct machine_work work;
+    const struct operation_listener *listener;
 };
 
 static void report_discard(unsigned shard, struct bad_entry discarded, const char *project) {
@@ -29,10 +30,20 @@ static void report_crash(void *data) {
     }
 }
 
+static void pass_result(void *data, uint64_t index, struct gateway_request_id request_id,
+                        struct result *result) {
+    const struct progress *progress = data;
+    (void)index;
+    (void)request_id;
+    progress->listener->on_result(progress->listener->data, progress->work.operation, result);
+}
+
 enum error_code offline_apply_entry(struct machine *machine, unsigned shard,
                                     const struct machine_entry *entry,
-                                    const struct discard_list *discards, struct error *error) {
-    struct progress progress = {.shard = shard};
+                                    const struct discard_list *discards,
+                                    const struct operation_listener *listener,
+                                    struct error *error) {
+    struct progress progress = {.shard = shard, .listener = listener};
     struct crash_observer observer = {.on_crash = report_crash, .data = &progress};
     struct machine_entry kept = *entry;
     struct payload *filtered =
@@ -44,7 +55,8 @@ enum error_code offline_apply_entry(struct machine *machine, unsigned shard,
     }
     machine_count_work(machine, &progress.work);
     crash_set_observer(&observer);
-    enum error_code code = machine_apply(machine, &kept, 1, NULL, NULL, error);
+    enum error_code code =
+        machine_apply(machine, &kept, 1, listener != NULL ? pass_result : NULL, &progress, error);
     crash_set_observer(NULL);
     machine_count_work(machine, NULL);
     mem_free(progress.work.extra);

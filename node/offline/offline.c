@@ -23,6 +23,7 @@
 #include "node/offline/replay.h"
 #include "node/offline/reshard.h"
 #include "node/offline/shard_check.h"
+#include "node/offline/summary.h"
 #include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
@@ -309,7 +310,8 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
  * time. */
 static enum error_code fetch_and_replay_backup(const struct source_request *selection,
                                                const struct config *config, const char *dir,
-                                               struct backup_manifest *manifest, int *lock,
+                                               struct backup_manifest *manifest,
+                                               uint64_t *reached_ms, int *lock,
                                                struct error *error) {
     const char *until = selection->until;
     struct source *source = mem_zalloc(1, sizeof *source);
@@ -320,7 +322,7 @@ static enum error_code fetch_and_replay_backup(const struct source_request *sele
     code = code == ERROR_NONE ? source_fetch(source, NULL, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
         code = replay(source->store, dir, &source->manifest, until_ms, source_branch(source), NULL,
-                      source->discards, stdout, error);
+                      source->discards, stdout, reached_ms, error);
     }
     *manifest = source->manifest;
     source_close(source);
@@ -353,19 +355,25 @@ int offline_restore(const struct source_request *selection, uint64_t versions_ab
     struct error error = {0};
     struct layout layout = {0};
     char scratch[CONFIG_PATH_SIZE + 16];
+    uint64_t reached_ms = 0;
     int lock = -1;
     bool is_backup = selection->until == NULL && source_is_single_backup(selection->place);
     const char *dir = is_backup ? selection->place : scratch;
     snprintf(scratch, sizeof scratch, "%s/restoring", config->data_dir);
-    enum error_code code =
-        is_backup ? backup_read_manifest(dir, manifest, &error)
-                  : fetch_and_replay_backup(selection, config, scratch, manifest, &lock, &error);
+    enum error_code code = is_backup ? backup_read_manifest(dir, manifest, &error)
+                                     : fetch_and_replay_backup(selection, config, scratch, manifest,
+                                                               &reached_ms, &lock, &error);
     if (code == ERROR_NONE && is_backup) {
         code = source_check_single(selection, manifest, &error);
     }
     code = code == ERROR_NONE ? check_backup(dir, config, manifest, &layout, &floor, &error) : code;
     code = code == ERROR_NONE && lock < 0 ? lock_empty_data_dir(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
+        uint64_t n_keys = 0;
+        for (unsigned i = 0; i < manifest->n_shards; i++) {
+            n_keys += manifest->shards[i].keys;
+        }
+        summary_print(stdout, manifest, NULL, reached_ms, n_keys);
         const struct origin origin = origin_of_backup(manifest); /* resharding changes it */
         code = manifest->n_shards == config->shards && !layout.knows_splits
                    ? restore(dir, !is_backup, config, manifest, floor, &error)

@@ -17,6 +17,17 @@ int offline_restore(const struct source_request *selection, uint64_t versions_ab
 int offline_restore_project(const struct source_request *selection, const char *project,
                             const struct config *config);
 
+struct undo_request {
+    uint64_t marker;  /* the number in the marker's name: see clear_search.h */
+    uint64_t wait_s;  /* how long to wait for the marker to be archived */
+    const char *time; /* the approximate time of the clear (until.h); NULL selects the latest */
+};
+
+/* Writes the keys that a clear has deleted and that no client has changed since, like
+ * offline_restore_project(). Their TTLs count from the marker. */
+int offline_undo_clear(const struct source_request *selection, const char *project,
+                       const struct undo_request *request, const struct config *config);
+
 /* Turns this node into a single-node cluster after a permanent loss of quorum. Its whole log counts
  * as committed. Entries that only the other nodes had are lost. */
 int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt,

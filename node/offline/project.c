@@ -1,7 +1,6 @@
-/* Exports one project from a backup and its archive, in the lines format of `invoke-kv import`
- * (formats/entries.h). Each key gets the TTL that it had at the restored time. */
+#include "node/offline/project.h"
+
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,7 +15,7 @@
 #include "node/offline/offline.h"
 #include "node/offline/replay.h"
 #include "node/offline/shard_check.h"
-#include "node/offline/source.h"
+#include "node/offline/summary.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
 #include "protocol/project_settings.h"
@@ -27,6 +26,7 @@ enum { SCAN_KEYS = 200 };
 /* Runs the reads of the exporter directly on the restored state machine. */
 struct exporting {
     struct runner runner;
+    struct project_export *export;
     struct machine *machine;
     struct slice project;
     struct error *error;
@@ -115,14 +115,19 @@ static int fail_export(void *error, bool is_reply, struct slice message) {
 /* --- keys ------------------------------------------------------------------------------------- */
 
 /* SCAN answers [cursor, [key, ...]]. Each key is read alone, which bounds the memory. */
-static int put_page(struct exporter *exporter, struct slice page, uint64_t *cursor) {
+static int put_page(const struct project_export *export, struct exporter *exporter,
+                    struct slice page, uint64_t *cursor) {
     (void)reply_next(&page);
     bool has_cursor = number_parse_range(reply_next(&page).text, 0, INT64_MAX, cursor);
     ASSERT(has_cursor);
     int code = 0;
     for (int64_t n = reply_next(&page).integer; n > 0 && code == 0; n--) {
-        code = exporter_add(exporter, reply_next(&page).text, 0);
-        code = code == 0 ? exporter_flush(exporter) : code;
+        struct slice key = reply_next(&page).text;
+        if (export->selects == NULL ||
+            export->selects(export->data, exporter->runner->database, key)) {
+            code = exporter_add(exporter, key, 0);
+            code = code == 0 ? exporter_flush(exporter) : code;
+        }
     }
     return code;
 }
@@ -134,8 +139,9 @@ static int put_database(struct exporting *exporting, struct exporter *exporter) 
         struct buffer page = {0};
         const struct slice args[] = {SLICE_U64(cursor), SLICE_U64(SCAN_KEYS), slice_of("*")};
         read_reply(exporting, COMMAND_SCAN, args, &page);
-        code = exporting->code == ERROR_NONE ? put_page(exporter, buffer_slice(&page), &cursor)
-                                             : (int)exporting->code;
+        code = exporting->code == ERROR_NONE
+                   ? put_page(exporting->export, exporter, buffer_slice(&page), &cursor)
+                   : (int)exporting->code;
         buffer_free(&page);
     } while (code == 0 && cursor != 0);
     return code;
@@ -190,18 +196,18 @@ static enum error_code put_keys(struct exporting *exporting, struct error *error
         code = put_database(exporting, &exporter);
     }
     code = code == 0 ? exporter_finish(&exporter) : code;
+    exporting->export->n_keys = exporter.n_keys;
     exporter_free(&exporter);
     return (enum error_code)code;
 }
 
-/* --- the command ------------------------------------------------------------------------------ */
-
-static enum error_code export_keys(const char *dir, const struct source *source, unsigned shard,
-                                   const char *project, uint64_t until_ms, struct error *error) {
+enum error_code project_export(const char *dir, const struct source *source, unsigned shard,
+                               struct project_export *export, struct error *error) {
     char path[PATH_MAX];
     struct exporting exporting = {
         .runner = {.add = add_command, .exec = exec_commands, .next = next_result},
-        .project = slice_of(project),
+        .export = export,
+        .project = slice_of(export->project),
         .error = error};
     snprintf(path, sizeof path, "%s/%s", dir, source->manifest.shards[shard].file);
     struct machine_options options = {.path = path,
@@ -212,13 +218,37 @@ static enum error_code export_keys(const char *dir, const struct source *source,
     enum error_code code = machine_open_to_read(&exporting.machine, &options, error);
     if (code == ERROR_NONE) {
         code = machine_return_receipts(exporting.machine, exporting.project, error);
-        uint64_t cluster_ms = until_ms - (uint64_t)source->manifest.shards[shard].lag_ms;
-        machine_set_read_time(exporting.machine, until_ms == UNTIL_LATEST ? 0 : cluster_ms);
+        machine_set_read_time(exporting.machine, export->time_ms);
         code = code == ERROR_NONE ? check_project(&exporting, error) : code;
         code = code == ERROR_NONE ? put_keys(&exporting, error) : code;
         machine_abandon(exporting.machine);
     }
     buffer_free(&exporting.replies);
+    return code;
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+enum error_code project_make_scratch(char dir[PROJECT_SCRATCH_SIZE], struct error *error) {
+    const char *temporary = getenv("TMPDIR");
+    snprintf(dir, PROJECT_SCRATCH_SIZE, "%s/invoke-kv-XXXXXX",
+             temporary != NULL ? temporary : "/var/tmp");
+    return mkdtemp(dir) != NULL ? ERROR_NONE
+                                : error_set_errno(error, errno, "cannot create %s", dir);
+}
+
+/* Each key gets the TTL that it had at the restored time. */
+static enum error_code export_and_summarize(const char *dir, const struct source *source,
+                                            unsigned shard, const char *project,
+                                            uint64_t reached_ms, struct error *error) {
+    struct project_export export = {.project = project};
+    if (source->until_ms != UNTIL_LATEST) {
+        export.time_ms = source->until_ms - (uint64_t)source->manifest.shards[shard].lag_ms;
+    }
+    enum error_code code = project_export(dir, source, shard, &export, error);
+    if (code == ERROR_NONE) {
+        summary_print(stderr, &source->manifest, project, reached_ms, export.n_keys);
+    }
     return code;
 }
 
@@ -230,27 +260,25 @@ int offline_restore_project(const struct source_request *selection, const char *
     struct source *source = mem_zalloc(1, sizeof *source);
     struct error error = {0};
     uint64_t until_ms = UNTIL_LATEST;
-    const char *temporary = getenv("TMPDIR");
-    char dir[PATH_MAX / 2];
-    snprintf(dir, sizeof dir, "%s/invoke-kv-XXXXXX", temporary != NULL ? temporary : "/var/tmp");
+    uint64_t reached_ms = 0;
+    char dir[PROJECT_SCRATCH_SIZE];
     enum error_code code = until != NULL ? until_parse(until, &until_ms, &error) : ERROR_NONE;
     code = code == ERROR_NONE ? source_open(source, &one_shard, config, until_ms, &error) : code;
-    if (code == ERROR_NONE && mkdtemp(dir) == NULL) {
-        code = error_set_errno(&error, errno, "cannot create %s", dir);
-    }
+    code = code == ERROR_NONE ? project_make_scratch(dir, &error) : code;
     if (code == ERROR_NONE) {
         struct replay_slot_filter only = {.slot = slot_of(slice_of(project))};
         code = source_fetch(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
             code = replay(source->store, dir, &source->manifest, until_ms, source_branch(source),
-                          &only, source->discards, stderr, &error);
+                          &only, source->discards, stderr, &reached_ms, &error);
             code = code == ERROR_NONE
                        ? shard_check(dir, source->manifest.cluster, &source->manifest, only.shard,
                                      SHARD_CHECK_RECOUNT, NULL, &error)
                        : code;
         }
-        code = code == ERROR_NONE ? export_keys(dir, source, only.shard, project, until_ms, &error)
-                                  : code;
+        code = code == ERROR_NONE
+                   ? export_and_summarize(dir, source, only.shard, project, reached_ms, &error)
+                   : code;
         backups_drop_fetched(dir);
     }
     source_close(source);

@@ -19,6 +19,7 @@
 enum {
     LAGGING_SHARD_MS = 60000, /* a shard that ends this much before the others is lagging */
     CLOCK_JUMP_MIN_MS = 1000, /* smaller steps of the wall clocks are not reported */
+    SEARCH_POLL_MS = 500,     /* while a search waits for new files */
     LIST_ATTEMPTS = 5,        /* for files that an archiver joined while they were read ... */
     LIST_RETRY_S = 1          /* ... so far apart */
 };
@@ -42,7 +43,9 @@ struct replay_state {
     struct backup_manifest *manifest;
     const struct discard_list *discards;
     struct replay_slot_filter *only;
+    const struct replay_observer *observer; /* may be NULL */
     uint64_t until_ms;
+    uint64_t reached_ms;         /* the earliest time among the finished shards */
     const struct origin *branch; /* may be NULL */
     uint64_t covered_ms;         /* the latest time that the archive covers for any shard */
     uint64_t backup_ms;          /* when the backup began; 0: unknown */
@@ -143,8 +146,12 @@ static enum error_code make_child(struct replay_state *all, struct replayed_shar
 /* Memory is checked after every entry, because a small one can change many pages. */
 static enum error_code apply_entry(const struct replay_state *all, struct replayed_shard *shard,
                                    const struct machine_entry *entry, struct error *error) {
+    const struct replay_observer *observer = all->observer;
     enum error_code code =
-        offline_apply_entry(shard->machine, shard->number, entry, all->discards, error);
+        observer != NULL
+            ? observer->apply(observer->data, shard->machine, shard->number, entry, &shard->is_done,
+                              error)
+            : offline_apply_entry(shard->machine, shard->number, entry, all->discards, NULL, error);
     shard->applied = code == ERROR_NONE ? entry->index : shard->applied;
     stop_at_branch(all, shard);
     if (code == ERROR_NONE && machine_state(shard->machine).has_many_rows) {
@@ -397,6 +404,19 @@ static enum error_code read_listed(struct replay_state *all, struct store *store
     return code;
 }
 
+/* Updates `reached` for another reading. Returns whether any shard has advanced since the last. */
+static bool note_progress(const struct replay_state *all, struct backup_manifest *reached) {
+    bool has_advanced = false;
+    reached->n_shards = all->manifest->n_shards;
+    for (unsigned i = 0; i < reached->n_shards; i++) {
+        const struct replayed_shard *shard = &all->shards[i];
+        uint64_t *index = &reached->shards[i].index;
+        has_advanced |= shard->machine != NULL && shard->applied > *index;
+        *index = shard->machine != NULL ? shard->applied : UINT64_MAX - 1;
+    }
+    return has_advanced;
+}
+
 /* An archiver may join files while they are listed and read, after which others have their entries:
  * a new list shows these. */
 static enum error_code read_files(struct replay_state *all, struct store *store,
@@ -404,16 +424,21 @@ static enum error_code read_files(struct replay_state *all, struct store *store,
     enum error_code code = read_listed(all, store, reached, error);
     for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LIST_ATTEMPTS;
          looks++) {
-        reached->n_shards = all->manifest->n_shards;
-        for (unsigned i = 0; i < reached->n_shards; i++) {
-            const struct replayed_shard *shard = &all->shards[i];
-            uint64_t *index = &reached->shards[i].index;
-            looks = shard->machine != NULL && shard->applied > *index ? 0 : looks;
-            *index = shard->machine != NULL ? shard->applied : UINT64_MAX - 1;
-        }
+        looks = note_progress(all, reached) ? 0 : looks;
         all->lacks_file = false;
         clock_sleep_ms(LIST_RETRY_S * UINT64_C(1000));
         code = read_listed(all, store, reached, error);
+    }
+    return code;
+}
+
+static enum error_code search_files(struct replay_state *all, struct store *store,
+                                    struct backup_manifest *reached, struct error *error) {
+    enum error_code code = read_files(all, store, reached, error);
+    while (code == ERROR_NONE && all->observer->needs_more(all->observer->data)) {
+        (void)note_progress(all, reached);
+        clock_sleep_ms(SEARCH_POLL_MS);
+        code = read_files(all, store, reached, error);
     }
     return code;
 }
@@ -440,7 +465,7 @@ static enum error_code close_shard(struct replayed_shard *shard, const char *dir
     return code == ERROR_NONE ? backup_hash_file(path, to->sha256, &to->size, error) : code;
 }
 
-static enum error_code finish_shard(const struct replay_state *all, struct replayed_shard *shard,
+static enum error_code finish_shard(struct replay_state *all, struct replayed_shard *shard,
                                     const char *dir, FILE *told, struct error *error) {
     char text[UNTIL_TEXT_SIZE];
     bool is_there = shard->is_done || complete_until_ms(shard) >= all->until_ms;
@@ -451,7 +476,13 @@ static enum error_code finish_shard(const struct replay_state *all, struct repla
         return refuse_end(shard, error);
     }
     bool has_time = is_there && all->until_ms != UNTIL_LATEST;
-    until_format(text, has_time ? all->until_ms : complete_until_ms(shard));
+    uint64_t reached_ms = has_time ? all->until_ms : complete_until_ms(shard);
+    until_format(text, reached_ms);
+    /* Without an archive, an idle shard's last entry can be much older than the backup. */
+    if (!is_there && shard->covered_ms == 0 && reached_ms < all->backup_ms) {
+        reached_ms = all->backup_ms;
+    }
+    all->reached_ms = reached_ms < all->reached_ms ? reached_ms : all->reached_ms;
     /* This is no error: a shard that lost its quorum ends early too, and must be restorable. */
     if (!is_there && all->covered_ms > complete_until_ms(shard) + LAGGING_SHARD_MS &&
         all->covered_ms > all->backup_ms) {
@@ -461,7 +492,7 @@ static enum error_code finish_shard(const struct replay_state *all, struct repla
                 shard->number, text);
     }
     enum error_code code = close_shard(shard, dir, error);
-    if (code == ERROR_NONE) {
+    if (code == ERROR_NONE && told != NULL) {
         fprintf(told, "shard %u: as of %s, entry %" PRIu64 "\n", shard->number, text,
                 shard->manifest_entry->index);
     }
@@ -493,7 +524,7 @@ static void set_manifest_time(struct backup_manifest *manifest, uint64_t until_m
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
                        uint64_t until_ms, const struct origin *branch,
                        struct replay_slot_filter *only, const struct discard_list *discards,
-                       FILE *told, struct error *error) {
+                       FILE *told, uint64_t *reached_ms, struct error *error) {
     struct replay_state *all = mem_zalloc(1, sizeof *all);
     struct backup_manifest *before = mem_dup(manifest, sizeof *manifest);
     enum error_code code = ERROR_NONE;
@@ -505,6 +536,8 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     all->dir = dir;
     all->manifest = manifest;
     all->only = only;
+    all->observer = only != NULL ? only->observer : NULL;
+    all->reached_ms = UINT64_MAX;
     all->discards = discards;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = only == NULL || only->shard == i ? open_shard(all, i, error) : code;
@@ -512,9 +545,17 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
             before->shards[i].index = UINT64_MAX - 1; /* no archive file is needed for this shard */
         }
     }
-    code = code == ERROR_NONE ? read_files(all, store, before, error) : code;
+    bool is_search = all->observer != NULL && all->observer->needs_more != NULL;
+    if (code == ERROR_NONE) {
+        code = is_search ? search_files(all, store, before, error)
+                         : read_files(all, store, before, error);
+    }
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         struct replayed_shard *shard = &all->shards[i];
+        if (shard->machine != NULL && is_search) {
+            machine_abandon(shard->machine);
+            shard->machine = NULL;
+        }
         if (shard->machine != NULL && code == ERROR_NONE) {
             code = finish_shard(all, shard, dir, told, error);
         }
@@ -524,6 +565,7 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     }
     derive_manifest_id(manifest, discards);
     set_manifest_time(manifest, until_ms);
+    *reached_ms = all->reached_ms;
     mem_free(before);
     mem_free(all);
     return code;

@@ -24,16 +24,6 @@ bool source_is_single_backup(const char *place) {
            (length < 0 || (size_t)length >= sizeof path || access(path, F_OK) != 0);
 }
 
-/* The wall time of the newest entry in any shard. */
-static uint64_t newest_entry_wall_ms(const struct backup_manifest *manifest) {
-    uint64_t clock_ms = 0;
-    for (unsigned i = 0; i < manifest->n_shards; i++) {
-        uint64_t own_ms = backup_wall_ms(&manifest->shards[i]);
-        clock_ms = own_ms > clock_ms ? own_ms : clock_ms;
-    }
-    return clock_ms;
-}
-
 /* --- choosing the history --------------------------------------------------------------------- */
 
 /* The data directory may be missing, or belong to another user. */
@@ -95,7 +85,7 @@ const struct origin *source_branch(const struct source *source) {
 /* --- choosing the backup ---------------------------------------------------------------------- */
 
 static bool is_in_step(const struct source *source, const struct backups_entry *entry) {
-    return slice_equal(lineage_history_of(entry),
+    return slice_equal(backups_history_of(entry),
                        slice_of(source->lineage.steps[source->step].history));
 }
 
@@ -113,7 +103,7 @@ static enum error_code refuse(const struct source *source, uint64_t oldest_ms,
     char text[UNTIL_TEXT_SIZE];
     const char *advice = "";
     for (size_t i = 0; i < source->backups.n && source->lineage.n_steps > 0; i++) {
-        struct slice history = lineage_history_of(&source->backups.entries[i]);
+        struct slice history = backups_history_of(&source->backups.entries[i]);
         if (slice_equal(lineage_name(history), slice_of(source->lineage.name)) &&
             !slice_equal(history, slice_of(source->lineage.steps[0].history))) {
             advice = "; to use another history of that name, find it with invoke-kv backup --list "
@@ -159,7 +149,7 @@ static enum error_code choose_in_step(struct source *source, uint64_t *oldest_ms
         } else if (code != ERROR_NONE) {
             return code;
         } else if (lineage_includes(&source->lineage.steps[source->step], &source->manifest)) {
-            *oldest_ms = newest_entry_wall_ms(&source->manifest);
+            *oldest_ms = backup_newest_wall_ms(&source->manifest);
             *found = *oldest_ms <= source->until_ms;
         }
     }
@@ -188,6 +178,20 @@ static enum error_code choose(struct source *source, struct error *error) {
         source->at = source->backups.n;
     }
     return refuse(source, oldest_ms, error);
+}
+
+enum error_code source_go_back(struct source *source, uint64_t time_ms, struct error *error) {
+    struct source *older = mem_dup(source, sizeof *source);
+    enum error_code code = ERROR_NONE;
+    for (bool found = true; found && backup_newest_wall_ms(&source->manifest) > time_ms;) {
+        found = false;
+        code = choose_in_step(older, &(uint64_t){0}, &found, error);
+        if (found) {
+            *source = *older;
+        }
+    }
+    mem_free(older);
+    return code;
 }
 
 enum error_code source_check_single(const struct source_request *selection,

@@ -51,6 +51,10 @@ enum error_code source_open(struct source *source, const struct source_request *
                             const struct config *config, uint64_t until_ms, struct error *error);
 void source_close(struct source *source);
 
+/* Moves on to the newest backup of the same history in which no shard is later than `time_ms`, or
+ * else to its oldest. */
+enum error_code source_go_back(struct source *source, uint64_t time_ms, struct error *error);
+
 /* Creates `dir`, downloads the backup into it and checks the files. If the backup is corrupt, or a
  * slot has two owners or none, reports that and tries the previous backup. backups_drop_fetched()
  * removes the directory. Unless `only` is NULL, this fetches just the shard that has `only->slot`,

@@ -51,7 +51,7 @@ static enum error_code stage(struct source *source, struct replay_slot_filter wa
     code = code == ERROR_NONE ? check_origin(manifest, identity.cluster_id, error) : code;
     if (code == ERROR_NONE) {
         code = replay(source->store, dir, manifest, source->until_ms, NULL, &found, NULL, stderr,
-                      error);
+                      &(uint64_t){0}, error);
     }
     if (code != ERROR_NONE) {
         return code;

@@ -275,7 +275,7 @@ static enum error_code apply(void *data, const struct machine_entry *entry, stru
         code = machine_flush(all->machine, error);
     }
     return code == ERROR_NONE ? offline_apply_entry(all->machine, all->shard, entry,
-                                                    all->survivor->discards, error)
+                                                    all->survivor->discards, NULL, error)
                               : code;
 }
 

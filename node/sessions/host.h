@@ -62,6 +62,8 @@ enum cluster_change {
 
 enum backup_task { BACKUP_TASK_BACKUP, BACKUP_TASK_ARCHIVE };
 
+struct backup_listing;
+
 /* CLUSTER BACKUP. */
 struct backup_request {
     enum {
@@ -73,7 +75,9 @@ struct backup_request {
         BACKUP_VERIFIED,
         BACKUP_PLAN,
         BACKUP_FAILURE,
-        BACKUP_FORGET
+        BACKUP_FORGET,
+        BACKUP_LIST,
+        BACKUP_SHOW /* CLUSTER BACKUPS */
     } kind;
     unsigned shard;  /* BEGIN, FILES */
     uint64_t ticket; /* the ID that BEGIN returned */
@@ -88,7 +92,8 @@ struct backup_request {
     /* FAILURE */
     enum backup_task task;
     struct slice host;
-    struct slice reason; /* empty once the failure is resolved */
+    struct slice reason;                  /* empty once the failure is resolved */
+    const struct backup_listing *listing; /* LIST */
 };
 
 /* The consecutive reports of one connection that omitted a shard. */

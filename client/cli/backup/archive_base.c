@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "backup/backups.h"
+#include "backup/order.h"
 #include "base/mem.h"
 #include "client/cli/backup/backup_partial.h"
 
@@ -36,7 +37,7 @@ static enum error_code find(struct store *store, const char *cluster,
                             bool *found, struct error *error) {
     struct backups backups;
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
-    enum error_code code = backups_list(store, cluster, &backups, error);
+    enum error_code code = order_list_history(store, cluster, &backups, error);
     size_t at = backups.n;
     while (at > 0 && !backups_is_usable(&backups.entries[at - 1])) {
         at--;
@@ -56,7 +57,7 @@ static bool has_partial_base(struct cli *cli, struct store *store, const char *c
                              const struct source_state *state) {
     struct backups backups;
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
-    bool found = backups_list(store, cluster, &backups, NULL) == ERROR_NONE &&
+    bool found = order_list_history(store, cluster, &backups, NULL) == ERROR_NONE &&
                  partial_is_current(cli, store, &backups, 0, manifest) &&
                  archive_continues_backup(manifest, archived, state);
     backups_free(&backups);

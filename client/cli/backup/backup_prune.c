@@ -1,10 +1,11 @@
 #include "client/cli/backup/backup_prune.h"
 
 #include "backup/archive_check.h"
+#include "backup/order.h"
 #include "backup/retention.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
 #include "os/clock.h"
 
@@ -22,20 +23,6 @@ struct pruning {
     bool is_last_attempt;
     uint64_t split_indexes[LIMIT_SHARDS];
 };
-
-/* Without an answer every split looks like a gap in the archive, which only keeps more backups. */
-static void read_splits(struct pruning *pruning) {
-    struct source *source = mem_zalloc(1, sizeof *source);
-    struct source_state *state = mem_zalloc(1, sizeof *state);
-    source->cli = pruning->cli;
-    if (source_find_nodes(source) && source_query_state(source, state)) {
-        for (unsigned i = 0; i < state->n_shards; i++) {
-            pruning->split_indexes[i] = state->shards[i].split;
-        }
-    }
-    mem_free(source);
-    mem_free(state);
-}
 
 static enum error_code remove_backup(struct cli *cli, struct store *store,
                                      const struct backups_entry *backup, struct error *error) {
@@ -162,7 +149,7 @@ static enum error_code apply_plan(struct pruning *pruning, const struct retentio
 static enum error_code prune_once(struct pruning *pruning, struct error *error) {
     struct backups backups;
     struct retention_input input = {0};
-    enum error_code code = backups_list(pruning->store, pruning->cluster, &backups, error);
+    enum error_code code = order_list_history(pruning->store, pruning->cluster, &backups, error);
     if (code == ERROR_NONE && !backups_have_suspect(&backups)) {
         code = retention_read(pruning->store, pruning->cluster, &backups, pruning->split_indexes,
                               &input, error);
@@ -188,7 +175,7 @@ enum error_code backup_prune(struct cli *cli, struct store *store, const char *c
         .cli = cli, .store = store, .cluster = cluster, .settings = settings, .program = program};
     enum error_code code = ERROR_MISSING;
     store_list_add(&pruning.verified, verified, strlen(verified), 0);
-    read_splits(&pruning);
+    target_read_splits(cli, pruning.split_indexes);
     for (unsigned i = 1; i <= ATTEMPTS && code == ERROR_MISSING; i++) {
         pruning.is_last_attempt = i == ATTEMPTS;
         code = prune_once(&pruning, error);
@@ -200,7 +187,7 @@ enum error_code backup_prune(struct cli *cli, struct store *store, const char *c
 enum error_code backup_prune_corrupt(struct cli *cli, struct store *store, const char *cluster,
                                      struct error *error) {
     struct backups backups;
-    enum error_code code = backups_list(store, cluster, &backups, error);
+    enum error_code code = order_list_history(store, cluster, &backups, error);
     for (size_t i = 0; i < backups.n && code == ERROR_NONE; i++) {
         if (backups.entries[i].corruption_found_s != 0) {
             code = remove_backup(cli, store, &backups.entries[i], error);

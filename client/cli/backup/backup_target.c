@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "backup/lineage.h"
+#include "backup/order.h"
 #include "backup/schedule.h"
 #include "base/crc32c.h"
 #include "base/json.h"
@@ -90,12 +91,25 @@ int target_check_mounted(struct cli *cli, struct store *store) {
     return ok ? EXIT_OK : fail(cli, &error);
 }
 
+void target_read_splits(struct cli *cli, uint64_t split_indexes[LIMIT_SHARDS]) {
+    struct source *source = mem_zalloc(1, sizeof *source);
+    struct source_state *state = mem_zalloc(1, sizeof *state);
+    source->cli = cli;
+    if (source_find_nodes(source) && source_query_state(source, state)) {
+        for (unsigned i = 0; i < state->n_shards; i++) {
+            split_indexes[i] = state->shards[i].split;
+        }
+    }
+    mem_free(source);
+    mem_free(state);
+}
+
 /* --- creating a backup ------------------------------------------------------------------------ */
 
 /* Finds the base for an incremental backup. Without one, the backup is full. */
 static void find_incremental_base(struct earlier_backup *earlier, const char *cluster) {
     struct backups backups;
-    bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
+    bool is_listed = order_list_history(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
     const struct backups_entry *entry =
         is_listed ? schedule_incremental_base(&backups, clock_wall_s()) : NULL;
     if (entry != NULL && backups_read_manifest(earlier->store, entry->path, &earlier->manifest,
@@ -159,16 +173,10 @@ int target_put(struct cli *cli, struct store *store, const struct scratch *scrat
 
 /* The JSON values are part of the released interface, so they keep their former names. */
 static const char *state_of(const struct backups_entry *backup, bool is_json) {
-    if (backup->corruption_found_s != 0) {
-        return "corrupt";
-    }
-    if (backup->partial) {
-        return "partial";
-    }
-    if (backup->restore_verified && !backup->suspect) {
-        return is_json ? "proved" : "verified";
-    }
-    return !backup->is_complete ? "unfinished" : is_json ? "whole" : "unverified";
+    enum backup_state state = backups_state(backup);
+    return is_json && state == BACKUP_STATE_VERIFIED     ? "proved"
+           : is_json && state == BACKUP_STATE_UNVERIFIED ? "whole"
+                                                         : backup_state_name(state);
 }
 
 static void print_backup(struct cli *cli, const struct backups_entry *backup) {
@@ -206,7 +214,7 @@ static enum error_code read_newest_manifest(struct store *store, const struct ba
 int target_check_key(const struct cli *cli, struct store *store, const char *cluster) {
     struct backups backups;
     struct error error;
-    enum error_code code = backups_list(store, cluster, &backups, &error);
+    enum error_code code = order_list_history(store, cluster, &backups, &error);
     code = code == ERROR_NONE ? read_newest_manifest(store, &backups, &error) : code;
     backups_free(&backups);
     return code == ERROR_MISMATCH ? cli_fail(cli, EXIT_LOCAL_ERROR,
@@ -217,14 +225,29 @@ int target_check_key(const struct cli *cli, struct store *store, const char *clu
                                   : EXIT_OK;
 }
 
+/* The caller frees the list, even on failure. */
+static int list_readable(const struct cli *cli, struct store *store, struct backups *backups) {
+    struct error error;
+    return backups_list(store, NULL, backups, &error) == ERROR_NONE &&
+                   read_newest_manifest(store, backups, &error) == ERROR_NONE
+               ? EXIT_OK
+               : fail(cli, &error);
+}
+
+int target_check_readable(const struct cli *cli, struct store *store) {
+    struct backups backups;
+    int code = list_readable(cli, store, &backups);
+    backups_free(&backups);
+    return code;
+}
+
 int target_list(struct cli *cli, const char *location) {
     struct store *store;
     struct backups backups = {0};
-    struct error error;
     int code = target_open(cli, location, &store);
-    if (code == EXIT_OK && (backups_list(store, NULL, &backups, &error) != ERROR_NONE ||
-                            read_newest_manifest(store, &backups, &error) != ERROR_NONE)) {
-        code = fail(cli, &error);
+    code = code == EXIT_OK ? list_readable(cli, store, &backups) : code;
+    if (code == EXIT_OK) {
+        order_all_histories(store, &backups);
     }
     for (size_t i = 0; i < backups.n && code == EXIT_OK; i++) {
         print_backup(cli, &backups.entries[i]);
@@ -241,14 +264,14 @@ int target_list(struct cli *cli, const char *location) {
 
 /* Finds the newest complete backup of the history that a restore would use. By default, that is a
  * history of the cluster that made the target's newest complete backup. */
-static enum error_code find_newest_backup(struct store *store, const struct backups *backups,
+static enum error_code find_newest_backup(struct store *store, struct backups *backups,
                                           const char *cluster, char path[BACKUPS_PATH_SIZE],
                                           struct error *error) {
     char name[BACKUP_NAME_SIZE] = "";
     struct lineage lineage;
     for (size_t i = 0; i < backups->n; i++) {
         if (backups->entries[i].is_complete) {
-            slice_to_text(lineage_name(lineage_history_of(&backups->entries[i])), name,
+            slice_to_text(lineage_name(backups_history_of(&backups->entries[i])), name,
                           sizeof name);
         }
     }
@@ -266,7 +289,7 @@ static enum error_code find_newest_backup(struct store *store, const struct back
         for (size_t i = 0; i < backups->n; i++) {
             const struct backups_entry *backup = &backups->entries[i];
             if (backup->is_complete &&
-                slice_equal(lineage_history_of(backup), slice_of(lineage.steps[step].history))) {
+                slice_equal(backups_history_of(backup), slice_of(lineage.steps[step].history))) {
                 memcpy(path, backup->path, BACKUPS_PATH_SIZE);
             }
         }

@@ -59,6 +59,10 @@ enum error_code target_check(struct store *store, uint64_t number, struct error 
 /* Runs target_check() with the ID that the cluster remembers. */
 int target_check_mounted(struct cli *cli, struct store *store);
 
+/* Asks the cluster at which log index each split created its shard. Without an answer, the zeroed
+ * array stays as it is, and every split looks like a gap in the archive. */
+void target_read_splits(struct cli *cli, uint64_t split_indexes[LIMIT_SHARDS]);
+
 struct uploaded_backup {
     bool is_full; /* set by the caller: reuse no files of an earlier backup */
     char path[BACKUPS_PATH_SIZE];
@@ -72,6 +76,9 @@ int target_put(struct cli *cli, struct store *store, const struct scratch *scrat
 
 /* Checks that the cluster's existing backups are readable with the configured key, if any. */
 int target_check_key(const struct cli *cli, struct store *store, const char *cluster);
+
+/* Checks that the target can be listed, and that its newest backup is readable. */
+int target_check_readable(const struct cli *cli, struct store *store);
 
 int target_list(struct cli *cli, const char *location);
 

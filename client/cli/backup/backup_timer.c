@@ -7,8 +7,10 @@
 #include <unistd.h>
 
 #include "backup/format/backup.h"
+#include "backup/order.h"
 #include "backup/schedule.h"
 #include "backup/store/settings.h"
+#include "backup/survey.h"
 #include "base/mem.h"
 #include "base/plural.h"
 #include "client/cli/backup/archive_source.h"
@@ -186,7 +188,7 @@ static int run_schedule(struct job *job, bool is_forced) {
     struct error error;
     int64_t now_s = clock_wall_s();
     size_t at = 0;
-    if (backups_list(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
+    if (order_list_history(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
         backups_free(&backups);
         return fail(job, &error);
     }
@@ -215,7 +217,7 @@ static int verify_suspects(struct job *job) {
     struct error error;
     const struct verifier verifier = {job->cli, job->store, &scratch, job->options->program};
     int code = EXIT_OK;
-    if (backups_list(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
+    if (order_list_history(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
         code = fail(job, &error);
     } else if (backups_have_suspect(&backups)) {
         code = scratch_open(job->cli, job->settings.scratch, &scratch);
@@ -258,18 +260,24 @@ static void clean_up_target(const struct job *job) {
 
 /* --- reporting to the nodes ------------------------------------------------------------------- */
 
-static void send_failure(struct cli *cli, const char *task, const char *host, const char *reason) {
+/* Ignores errors, because every report is repeated. */
+static void send_to_nodes(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     struct source *source = mem_zalloc(1, sizeof *source);
     source->cli = cli;
-    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"),
-                               ikv_text("TROUBLE"), ikv_text(task),
-                               ikv_text(host),      ikv_text(reason != NULL ? reason : "")};
     if (cli->client != NULL && source_find_nodes(source)) {
         for (unsigned i = 0; i < source->n_nodes; i++) {
-            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_TIMEOUT_MS, NULL);
+            (void)ikv_node_command(cli->client, source->nodes[i], argc, argv, NODE_TIMEOUT_MS,
+                                   NULL);
         }
     }
     mem_free(source);
+}
+
+static void send_failure(struct cli *cli, const char *task, const char *host, const char *reason) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"),
+                               ikv_text("TROUBLE"), ikv_text(task),
+                               ikv_text(host),      ikv_text(reason != NULL ? reason : "")};
+    send_to_nodes(cli, 6, words);
 }
 
 /* Every run repeats this report, because nodes forget it when they restart or hear of a newer
@@ -346,10 +354,11 @@ static int report(const struct job *job, bool *done) {
     struct backups backups;
     struct error error;
     int code;
-    if (backups_list(job->store, job->cluster, &backups, &error) == ERROR_NONE) {
+    if (order_list_history(job->store, job->cluster, &backups, &error) == ERROR_NONE) {
         code = report_status(job, &backups);
         code = code == EXIT_OK ? print_plan(job, &backups) : code;
         report_corruption(job, &backups);
+        backup_report_listing(job->cli, job->store, job->cluster);
         *done = has_current_backup(job, &backups);
     } else {
         code = fail(job, &error);
@@ -407,12 +416,16 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     } else if (job.settings.target == NULL) {
         cli_note(cli, "invoke-kv: %s does not set a backup target: backups are disabled",
                  options->settings);
+    } else if (job.settings.read_only) {
+        cli_note(cli, "invoke-kv: %s has read_only = yes: backups are disabled", options->settings);
+        code =
+            options->is_due ? cli_fail(cli, EXIT_USAGE, "--now requires a writable target") : code;
     } else {
         code = run(&job, &done);
     }
     cli->failure = NULL;
     /* A failure is not cleared while another host is making the backup, which may fail too. */
-    if ((code != EXIT_OK || done) && !cli_interrupted) {
+    if ((code != EXIT_OK || done) && !cli_interrupted && !job.settings.read_only) {
         backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
@@ -441,6 +454,7 @@ int backup_remove_corrupt(struct cli *cli, const char *settings) {
     }
     if (code == EXIT_OK) {
         send_failure(cli, "backup", BACKUP_TARGET_HOST, NULL);
+        backup_report_listing(cli, job.store, job.cluster);
     }
     store_close(job.store);
     backup_settings_free(&job.settings);
@@ -473,6 +487,43 @@ int backup_report(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     }
     cluster_free(&cluster);
     return code;
+}
+
+static void send_listing(struct cli *cli, const struct backup_listing *listing) {
+    ikv_bytes words[3 + LISTING_WORDS_MAX] = {ikv_text("CLUSTER"), ikv_text("BACKUP"),
+                                              ikv_text("LIST")};
+    struct buffer text = {0};
+    size_t n = 3;
+    backup_listing_write(listing, &text);
+    for (struct slice rest = buffer_slice(&text), word; slice_try_cut(&rest, ' ', &word);) {
+        ASSERT(n < sizeof words / sizeof words[0]);
+        words[n++] = ikv_bytes_of(word.data, word.size);
+    }
+    send_to_nodes(cli, n, words);
+    buffer_free(&text);
+}
+
+void backup_report_listing(struct cli *cli, struct store *store, const char *cluster) {
+    enum { ATTEMPTS = 5 }; /* a listed file disappears when the archiver joins it with others */
+    struct backup_listing *listing = mem_alloc(sizeof *listing);
+    uint64_t split_indexes[LIMIT_SHARDS] = {0};
+    struct error error;
+    enum error_code code = ERROR_MISSING;
+    target_read_splits(cli, split_indexes);
+    for (unsigned i = 0; i < ATTEMPTS && code == ERROR_MISSING; i++) {
+        struct backups backups;
+        code = order_list_history(store, cluster, &backups, &error);
+        code = code == ERROR_NONE
+                   ? survey_target(store, cluster, &backups, split_indexes, listing, &error)
+                   : code;
+        backups_free(&backups);
+    }
+    if (code == ERROR_NONE) {
+        send_listing(cli, listing);
+    } else {
+        cli_note(cli, "invoke-kv: cannot update the console's list of backups: %s", error.message);
+    }
+    mem_free(listing);
 }
 
 void backup_report_failure(struct cli *cli, const char *task, const char *reason) {

@@ -3,6 +3,7 @@
  * the nodes. */
 #pragma once
 
+#include "backup/store/store.h"
 #include "client/cli/cli.h"
 
 struct timer_options {
@@ -26,6 +27,10 @@ int backup_timer_forget(struct cli *cli, const char *settings);
 /* Sends a command to every reachable node. Nodes of earlier releases may not support it. Returns 0,
  * or prints the error and returns an exit code. */
 int backup_report(struct cli *cli, size_t argc, const ikv_bytes *argv);
+
+/* Reports the backups of the history `cluster`, and the periods that can be restored. A failure is
+ * only noted, because no backup depends on this. */
+void backup_report_listing(struct cli *cli, struct store *store, const char *cluster);
 
 /* Reports why this host cannot run `task` ("backup" or "archive"). A NULL reason clears the
  * failure. Prints no errors, because a lasting failure is reported again. */

@@ -20,11 +20,10 @@
 #include "os/clock.h"
 
 enum {
-    POLL_MS = 2000,                 /* polling interval for new entries */
-    TAKEOVER_MS = 5000,             /* silence of the active archiver before a takeover */
-    TAKEOVER_JITTER_MS = 1000,      /* maximum jitter, to avoid simultaneous takeovers */
-    SETTINGS_MIN_AGE_S = 2,         /* a newer settings file may still be incomplete */
-    EMPTY_FILE_INTERVAL_MS = 30000, /* interval of the empty files that record idle periods */
+    POLL_MS = 2000,            /* polling interval for new entries */
+    TAKEOVER_MS = 5000,        /* silence of the active archiver before a takeover */
+    TAKEOVER_JITTER_MS = 1000, /* maximum jitter, to avoid simultaneous takeovers */
+    SETTINGS_MIN_AGE_S = 2,    /* a newer settings file may still be incomplete */
     COVER_MARGIN_MS = 500,     /* how far past the last entry the archive reaches before it idles */
     LOG_REPEAT_MS = 60000,     /* interval for repeating the same error */
     FAILURE_REPORT_MS = 10000, /* interval for reporting it to the nodes */
@@ -118,7 +117,7 @@ static bool put_file(struct archiver *archiver) {
     /* New entries may be later than the time that their file covers, by seconds after a failover.
      * Empty files therefore follow until every shard can be restored to a time after them. */
     bool is_covered = archiver->archived_until_ms >= archiver->last_entries_ms + COVER_MARGIN_MS;
-    if (!is_new && is_covered && now < archiver->last_upload_ms + EMPTY_FILE_INTERVAL_MS) {
+    if (!is_new && is_covered && now < archiver->last_upload_ms + ARCHIVE_IDLE_INTERVAL_MS) {
         return true;
     }
     for (unsigned i = 0; i < archiver->file.n_shards; i++) {
@@ -474,7 +473,7 @@ static int read_settings(struct archiver *archiver) {
             (void)target_connect(archiver->cli, &settings);
         }
     }
-    bool is_idle = archiver->uses_settings_file && settings.target == NULL;
+    bool is_idle = archiver->uses_settings_file && (settings.target == NULL || settings.read_only);
     code = code == EXIT_OK && !is_idle ? open_target(archiver, &store) : code;
     if (code == EXIT_OK && !is_idle && settings.client != NULL) {
         code = cli_reconnect(archiver->cli, settings.client);
@@ -490,8 +489,8 @@ static int read_settings(struct archiver *archiver) {
         store_close(store);
     }
     if (code == EXIT_OK && is_idle) {
-        cli_note(archiver->cli, "invoke-kv: %s does not set a backup target; waiting until it does",
-                 archiver->location);
+        cli_note(archiver->cli, "invoke-kv: %s does not set a %s target; waiting until it does",
+                 archiver->location, settings.read_only ? "writable" : "backup");
     }
     backup_settings_free(&settings);
     return code;

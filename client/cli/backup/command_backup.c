@@ -114,6 +114,26 @@ static int check(struct cli *cli, const char *path, const struct backup_settings
     return code;
 }
 
+/* A drill checks its settings before it has a cluster, so this needs none. */
+static int check_read_only(struct cli *cli, const char *path,
+                           const struct backup_settings *settings) {
+    struct store *store = NULL;
+    int code = target_open(cli, path, &store);
+    code = code == EXIT_OK ? target_check_readable(cli, store) : code;
+    if (code == EXIT_OK && cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "target", settings->target);
+        json_put_bool(&cli->out, "read_only", true);
+        cli_json_close(cli);
+    } else if (code == EXIT_OK) {
+        cli_print(cli,
+                  "OK: %s is read-only: it can be restored from, and nothing is written to it\n",
+                  settings->target);
+    }
+    store_close(store);
+    return code;
+}
+
 /* Prints the target and schedule and returns 0, or prints the error and returns an exit code. */
 static int backup_check(struct cli *cli, const char *path) {
     struct backup_settings settings;
@@ -131,11 +151,12 @@ static int backup_check(struct cli *cli, const char *path) {
     } else if (settings.target == NULL) {
         cli_print(cli, "%s does not set a backup target: backups are disabled\n", path);
     } else {
-        code = check(cli, path, &settings);
+        code = settings.read_only ? check_read_only(cli, path, &settings)
+                                  : check(cli, path, &settings);
     }
     cli->failure = NULL;
-    if (code != EXIT_OK ||
-        settings.target != NULL) { /* the nodes now learn that backups are expected */
+    /* The nodes now learn that backups are expected. */
+    if (!settings.read_only && (code != EXIT_OK || settings.target != NULL)) {
         backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     backup_settings_free(&settings);
@@ -212,7 +233,8 @@ static int upload_backup(struct cli *cli, struct store *store, const char *base,
     return code;
 }
 
-/* A settings file also supplies the rate limit and the scratch directory. */
+/* A settings file also supplies the rate limit and the scratch directory. A URL may be a one-off
+ * target, so its backups do not replace the list that the nodes show. */
 static int back_up_to_target(struct cli *cli, const char *location, struct fetch_options *options,
                              struct backup_manifest *manifest) {
     struct backup_settings settings = {.rate = 0};
@@ -224,6 +246,11 @@ static int back_up_to_target(struct cli *cli, const char *location, struct fetch
     options->rate = options->rate != 0 ? options->rate : settings.rate;
     options->reserve = SCRATCH_RESERVE;
     code = code == EXIT_OK ? upload_backup(cli, store, settings.scratch, options, manifest) : code;
+    if (code == EXIT_OK && settings.target != NULL) {
+        char cluster[BACKUPS_CLUSTER_DIR_SIZE];
+        backups_cluster_dir_name(manifest, cluster);
+        backup_report_listing(cli, store, cluster);
+    }
     store_close(store);
     backup_settings_free(&settings);
     return code;

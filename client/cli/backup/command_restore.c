@@ -5,19 +5,19 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "backup/backups.h"
+#include "base/plural.h"
 #include "client/cli/backup/key_selection.h"
+#include "client/cli/backup/restore_destination.h"
+#include "client/cli/backup/restored_keys.h"
 #include "client/cli/backup/server_tool.h"
 #include "client/cli/transfer/import_file.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
-#include "os/fs.h"
 
 enum { FIRST_KEY = 3 }; /* among the arguments of `project restore` */
 enum { RESTORE_COMMON_WORDS = 7, RESTORE_WORDS_MAX = 16 }; /* of the command line of invoke-kvd */
@@ -62,47 +62,12 @@ static int start_restore(struct cli *cli, const struct arguments *arguments, con
     return server_tool_start(cli, arguments, words, to, child);
 }
 
-/* Nodes of earlier releases report their cluster ID only in CLUSTER MEMBERS, which not every login
- * may run. */
-static void fetch_history_from_members(struct cli *cli, char history[BACKUPS_CLUSTER_DIR_SIZE]) {
-    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("MEMBERS")};
-    ikv_reply *reply = NULL;
-    if (ikv_node_command(cli->client, NULL, 2, words, 0, &reply) == IKV_OK &&
-        cli_field_number(ikv_reply_value(reply), "started") != 0) {
-        char name[BACKUP_NAME_SIZE];
-        char id[17];
-        cli_field_copy(ikv_reply_value(reply), "cluster", name, sizeof name);
-        cli_field_copy(ikv_reply_value(reply), "cluster_id", id, sizeof id);
-        snprintf(history, BACKUPS_CLUSTER_DIR_SIZE, "%s-%s", name, id);
-    }
-    ikv_reply_free(reply);
-}
-
-/* Gets the running cluster's NAME-ID, or leaves it empty if the node does not report it. */
-static int fetch_history(struct cli *cli, char history[BACKUPS_CLUSTER_DIR_SIZE]) {
-    const ikv_bytes words[] = {ikv_text("INFO"), ikv_text("cluster")};
-    ikv_reply *reply = NULL;
-    int code = cli_call_node(cli, 2, words, &reply);
-    struct slice info = code == EXIT_OK ? cli_slice(ikv_reply_value(reply)) : slice_of("");
-    history[0] = '\0';
-    for (struct slice line; slice_try_cut(&info, '\n', &line);) {
-        if (slice_equal(slice_cut(&line, ':'), slice_of("cluster_history"))) {
-            slice_to_text(slice_cut(&line, '\r'), history, BACKUPS_CLUSTER_DIR_SIZE);
-        }
-    }
-    ikv_reply_free(reply);
-    if (code == EXIT_OK && history[0] == '\0') {
-        fetch_history_from_members(cli, history);
-    }
-    return code;
-}
-
 static int start(struct cli *cli, const struct arguments *arguments, int to, pid_t *child) {
     const char *cluster = argument_option(arguments, "cluster");
     const char *options[RESTORE_WORDS_MAX] = {"--project", arguments->words[1]};
     unsigned n = 2;
     char history[BACKUPS_CLUSTER_DIR_SIZE];
-    int code = fetch_history(cli, history);
+    int code = restore_read_history(cli, history);
     if (history[0] != '\0') {
         options[n++] = "--own-history";
         options[n++] = history;
@@ -123,17 +88,6 @@ int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint
     int code = start_restore(cli, arguments, argument_option(arguments, "from"),
                              (const char *const[]){"--stage", value, NULL}, STDERR_FILENO, &child);
     return code == EXIT_OK ? server_tool_wait(child) : code;
-}
-
-static int open_project(struct cli *cli, const char *project) {
-    const struct connection_settings *connection = &cli->connection;
-    ikv_project_close(cli->project);
-    cli->project = NULL;
-    int error = ikv_project_open(cli->client, project, connection->token,
-                                 (enum ikv_level)connection->level, 0, &cli->project);
-    return error == IKV_OK
-               ? EXIT_OK
-               : cli_fail_reply(cli, error, NULL, "cannot open the project to restore into");
 }
 
 /* Runs the equivalent of `import -`. */
@@ -197,7 +151,7 @@ static int restore_into_new_project(struct cli *cli, const struct arguments *arg
     }
     struct import_mode mode;
     bool is_restored = false;
-    code = open_project(cli, project);
+    code = restore_open_project(cli, project);
     code = code == EXIT_OK ? choose_mode(cli, arguments, &mode) : code;
     mode.restores_policies = true;
     code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments, &mode, &is_restored) : code;
@@ -209,33 +163,13 @@ static int restore_into_new_project(struct cli *cli, const struct arguments *arg
 
 /* --- into an existing project ----------------------------------------------------------------- */
 
-/* Opens an unlinked temporary file. /var/tmp is the default because the file can be large. */
-static int open_temporary(const struct cli *cli) {
-    const char *folder = getenv("TMPDIR");
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/invoke-kv-XXXXXX", folder != NULL ? folder : "/var/tmp");
-    int file = mkostemp(path, O_CLOEXEC);
-    if (file < 0) {
-        (void)cli_fail(cli, EXIT_LOCAL_ERROR, "cannot create %s: %s", path, strerror(errno));
-    } else {
-        (void)fs_unlink(path);
-    }
-    return file;
-}
-
-/* Fetches all keys into a temporary file, which becomes the standard input. */
-static int fetch_keys(struct cli *cli, const struct arguments *arguments) {
+/* Call restored_keys_close() in any case. */
+static int fetch_keys(struct cli *cli, const struct arguments *arguments,
+                      struct restored_keys *keys) {
     pid_t child = -1;
-    int lines = open_temporary(cli);
-    if (lines < 0) {
-        return EXIT_LOCAL_ERROR;
-    }
-    int code = start(cli, arguments, lines, &child);
-    code = code == EXIT_OK ? server_tool_wait(child) : code;
-    (void)lseek(lines, 0, SEEK_SET);
-    (void)dup2(lines, STDIN_FILENO);
-    close(lines);
-    return code;
+    int code = restored_keys_open(cli, keys);
+    code = code == EXIT_OK ? start(cli, arguments, keys->file, &child) : code;
+    return code == EXIT_OK ? server_tool_wait(child) : code;
 }
 
 /* Imports the keys into a temporary project with the same quota. */
@@ -251,12 +185,12 @@ static int rehearse(struct cli *cli, const char *project, const struct import_mo
         return code;
     }
     size_t printed = cli->out.size;
-    code = open_project(cli, trial);
+    code = restore_open_project(cli, trial);
     code = code == EXIT_OK ? import(cli, mode) : code;
     cli->out.size = mode->is_dry ? cli->out.size : printed;
     remove_project(cli, trial);
     (void)lseek(STDIN_FILENO, 0, SEEK_SET);
-    return code == EXIT_OK ? open_project(cli, project) : code;
+    return code == EXIT_OK ? restore_open_project(cli, project) : code;
 }
 
 /* Below feature level 6, the project has to be cleared first. */
@@ -284,20 +218,47 @@ static int replace_without_stage(struct cli *cli, const char *project,
     return code;
 }
 
-static int replace(struct cli *cli, const struct arguments *arguments) {
+/* invoke-kvd has already printed the source and the time that it reached. */
+static int confirm_replacement(struct cli *cli, const struct arguments *arguments,
+                               const struct restored_keys *keys) {
     const char *project = arguments->words[2];
+    char history[BACKUPS_CLUSTER_DIR_SIZE];
+    uint64_t n_before = 0;
+    uint64_t n_after = 0;
+    int code = restore_read_history(cli, history);
+    code = code == EXIT_OK ? restore_count_live_keys(cli, false, &n_before) : code;
+    code = code == EXIT_OK ? restored_keys_count(cli, keys, &n_after) : code;
+    if (code != EXIT_OK) {
+        return code;
+    }
+    cli_note(cli, "destination: project %s%s%s, with %s now and %" PRIu64 " after the restore",
+             project, history[0] != '\0' ? " of cluster " : "", history, COUNTED(n_before, "key"),
+             n_after);
+    if (n_after == 0 && n_before > 0) {
+        cli_note(cli,
+                 "warning: the restore deletes every key. If the project had just been cleared "
+                 "at that time, use invoke-kv project undo-clear, which keeps later writes");
+    }
+    return cli_confirm(cli,
+                       argument_option(arguments, "yes") != NULL ||
+                           argument_option(arguments, "dry-run") != NULL,
+                       "Replace all keys of project %s with the restored keys of %s?", project,
+                       arguments->words[1]);
+}
+
+static int replace(struct cli *cli, const struct arguments *arguments) {
+    struct restored_keys keys;
     struct import_mode mode;
-    int code = cli_confirm(cli,
-                           argument_option(arguments, "yes") != NULL ||
-                               argument_option(arguments, "dry-run") != NULL,
-                           "Replace all keys of project %s with the restored keys of %s?", project,
-                           arguments->words[1]);
-    code = code == EXIT_OK ? fetch_keys(cli, arguments) : code;
+    int code = fetch_keys(cli, arguments, &keys);
+    code = code == EXIT_OK ? confirm_replacement(cli, arguments, &keys) : code;
+    code = code == EXIT_OK ? restored_keys_to_stdin(cli, &keys) : code;
+    restored_keys_close(&keys);
     code = code == EXIT_OK ? choose_mode(cli, arguments, &mode) : code;
     if (code != EXIT_OK) {
         return code;
     }
-    return mode.replaces ? import(cli, &mode) : replace_without_stage(cli, project, &mode);
+    return mode.replaces ? import(cli, &mode)
+                         : replace_without_stage(cli, arguments->words[2], &mode);
 }
 
 static int merge(struct cli *cli, const struct arguments *arguments) {
@@ -305,13 +266,16 @@ static int merge(struct cli *cli, const struct arguments *arguments) {
     const struct import_mode mode = {.is_dry = argument_option(arguments, "dry-run") != NULL,
                                      .selects = key_selection_accepts,
                                      .data = &selection};
+    struct restored_keys keys = {.file = -1};
     int code = key_selection_parse(&selection, cli, arguments, FIRST_KEY);
+    code = code == EXIT_OK ? fetch_keys(cli, arguments, &keys) : code;
     if (code == EXIT_OK && selection.pattern != NULL) {
         code = cli_confirm(cli, mode.is_dry || argument_option(arguments, "yes") != NULL,
                            "Overwrite the keys of project %s that match %s?", arguments->words[2],
                            selection.pattern);
     }
-    code = code == EXIT_OK ? fetch_keys(cli, arguments) : code;
+    code = code == EXIT_OK ? restored_keys_to_stdin(cli, &keys) : code;
+    restored_keys_close(&keys);
     code = code == EXIT_OK ? import(cli, &mode) : code;
     code = code == EXIT_OK ? key_selection_report_missing(&selection) : code;
     key_selection_free(&selection);
@@ -337,7 +301,7 @@ int run_project_restore(struct cli *cli, const struct arguments *arguments) {
             cli, EXIT_USAGE,
             "--quota applies only to a new project; an existing project keeps its quota");
     }
-    int code = open_project(cli, arguments->words[2]);
+    int code = restore_open_project(cli, arguments->words[2]);
     if (code != EXIT_OK) {
         return code;
     }

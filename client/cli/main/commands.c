@@ -518,7 +518,9 @@ const struct command command_table[] = {
      "Restores PROJECT from the backup target TARGET into a new project NEW while the cluster is "
      "running. NEW may equal PROJECT if that project was deleted. Tokens are not restored. With "
      "--replace, NEW must exist and keeps its tokens and quota. Keys get the time to live that "
-     "they had at the restored time. A failed replacement leaves the old keys.\n\n"
+     "they had at the restored time. A failed replacement leaves the old keys. "
+     "Before it replaces any key, the command shows the cluster, the time that it reached, and the "
+     "number of keys before and after.\n\n"
      "The keys come from the running cluster's own history, which includes the clusters that it "
      "was restored from, up to the point where it branched from them.\n\n"
      "With KEY arguments or --match, only those keys are restored. They overwrite the same keys of "
@@ -546,6 +548,27 @@ const struct command command_table[] = {
        "cluster's own history"},
       {"node-config", 0, "FILE", "@file",
        "the node's configuration file; default: /etc/invoke-kv/invoke-kvd.conf"},
+      {"program", 0, "FILE", "@file", "path of invoke-kvd; default: search PATH"}}},
+    {"project undo-clear",
+     "TARGET PROJECT",
+     "bring back the keys that a clear deleted",
+     "Finds the latest clear of PROJECT in the archive of the backup target TARGET, and restores "
+     "the "
+     "keys that it deleted while the cluster is running. Without --at, the search covers at least "
+     "the last 24 hours. Keys that were written or deleted after the clear stay as they are, and "
+     "the others keep their original expiry times. The command shows what it has found and asks "
+     "for confirmation. If it is interrupted, run it again.\n\n"
+     "It needs invoke-kvd, a running archiver, and space for the project's shard in TMPDIR "
+     "(default /var/tmp).",
+     2,
+     2,
+     run_project_undo_clear,
+     "@file",
+     {{"at", 0, "TIME", NULL,
+       "undo the clear that is nearest to this time, such as that of its audit record"},
+      {"wait", 0, "SECONDS", NULL, "how long to wait for the archive to catch up; default 60"},
+      {"dry-run", 0, NULL, NULL, "show what would be restored, and store nothing"},
+      {"yes", 'y', NULL, NULL, "do not ask for confirmation"},
       {"program", 0, "FILE", "@file", "path of invoke-kvd; default: search PATH"}}},
     {"project delete",
      "NAME",

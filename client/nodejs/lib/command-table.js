@@ -49,6 +49,7 @@ module.exports = {
   'cluster|add': [3, 'read'],
   'cluster|archive': [-3, 'read'],
   'cluster|backup': [-3, 'read'],
+  'cluster|backups': [2, 'read'],
   'cluster|drain': [3, 'read'],
   'cluster|health': [2, 'read'],
   'cluster|help': [2, 'read'],

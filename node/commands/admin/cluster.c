@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "backup/format/listing.h"
 #include "base/number.h"
 #include "node/commands/admin/topology.h"
 #include "node/commands/handlers.h"
@@ -259,15 +260,35 @@ static void reply_or_fail(struct call *call, const struct error *error, struct b
     buffer_free(reply);
 }
 
-void verb_cluster_backup(struct call *call) {
+static void run_backup_request(struct call *call, const struct backup_request *request) {
     const struct session_port *port = &call->session->host->port;
-    struct backup_request request;
     struct error error = {0};
     struct buffer reply = {0};
-    if (parse_backup(call, &request)) {
-        (void)port->backup(port->data, &request, &reply, call_resp_version(call), &error);
-        reply_or_fail(call, &error, &reply);
+    (void)port->backup(port->data, request, &reply, call_resp_version(call), &error);
+    reply_or_fail(call, &error, &reply);
+}
+
+static void record_listing(struct call *call) {
+    struct backup_listing *listing = mem_zalloc(1, sizeof *listing);
+    if (backup_listing_parse(call->argv + 3, call->argc - 3, listing)) {
+        run_backup_request(call, &(struct backup_request){.kind = BACKUP_LIST, .listing = listing});
+    } else {
+        call_syntax_error(call);
     }
+    mem_free(listing);
+}
+
+void verb_cluster_backup(struct call *call) {
+    struct backup_request request;
+    if (slice_equal_nocase(call->argv[2], "LIST")) {
+        record_listing(call);
+    } else if (parse_backup(call, &request)) {
+        run_backup_request(call, &request);
+    }
+}
+
+void verb_cluster_backups(struct call *call) {
+    run_backup_request(call, &(struct backup_request){.kind = BACKUP_SHOW});
 }
 
 /* Parses the arguments from argv[from] on as non-negative integers. */

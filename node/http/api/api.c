@@ -446,9 +446,9 @@ struct buffer *api_json(struct exchange *exchange) {
 /* --- routes ----------------------------------------------------------------------------------- */
 
 static const struct api_route_table *const route_tables[] = {
-    &api_sessions, &api_description, &api_cluster,  &api_projects, &api_usage,
-    &api_keys,     &api_key,         &api_elements, &api_atomic,   &api_queues,
-    &api_changes,  &api_files,       &api_history,  &api_prefixes, &api_commands};
+    &api_sessions, &api_description, &api_cluster,  &api_projects, &api_usage,   &api_keys,
+    &api_key,      &api_elements,    &api_atomic,   &api_queues,   &api_changes, &api_files,
+    &api_history,  &api_prefixes,    &api_commands, &api_backups};
 
 const struct api_route *api_route_at(size_t i) {
     for (size_t k = 0; k < sizeof route_tables / sizeof route_tables[0]; k++) {

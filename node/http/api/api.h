@@ -113,7 +113,7 @@ const char *api_role_name(enum api_role role);
 
 extern const struct api_route_table api_sessions, api_description, api_cluster, api_projects,
     api_usage, api_keys, api_key, api_elements, api_atomic, api_queues, api_changes, api_files,
-    api_history, api_prefixes, api_commands;
+    api_history, api_prefixes, api_commands, api_backups;
 
 #define API_PROJECT API_FIELD("project", TEXT, "project name; optional with a project token")
 #define API_DATABASE API_FIELD("db", NUMBER, "database number", .max = LIMIT_DATABASES - 1)

@@ -12,6 +12,7 @@ from harness import runbook
 from harness.case import big, quick
 from harness.cli import NO, REFUSED
 from harness.disk import DiskFaults, SmallDisk, newest_records, overwrite
+from harness.fixtures.archive import Archiver
 from harness.fixtures.certificates import make_certificate
 from harness.fixtures.placement import PROJECTS, SHARDS, Placed, fill
 from harness.fixtures.releases import INVALID, LEVEL_5_RELEASE, build_release
@@ -270,6 +271,20 @@ class Procedures:
         self.assertIn("OK:", self.paste(2))
         self.inline(2, "systemctl start invoke-kv-backup")
         self.assertIn("the last verified backup", self.inline(1, "kv cluster status"))
+        self.finish()
+
+    @big
+    def test_a_project_was_cleared_by_mistake(self):
+        host = Path(self.begin()[2].directory)
+        settings = f"target = {host}/target\nclient = {host}/client.conf\nscratch = {host}\n"
+        (host / "backup.conf").write_text(settings)
+        (host / "target").mkdir()
+        self.execute(2, "kv --project shop set old 1; systemctl start invoke-kv-backup")
+        Archiver(self, self.cluster, str(host / "backup.conf"))
+        self.execute(1, "kv --project shop clear --yes; kv --project shop set new 2")
+        self.assertIn("restorable: 1 key", self.paste(2))
+        self.assertIn("restored: 1 key", self.paste(2))
+        self.assertEqual(self.cluster[1].call("MGET", "old", "new", project="shop"), [b"1", b"2"])
         self.finish()
 
     @big

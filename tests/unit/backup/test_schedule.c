@@ -222,6 +222,31 @@ TEST(a_clock_that_was_wrong_removes_nothing_good) {
     assert_null(schedule_newest(&f.backups, at(2020, 1, 1, 0)));
 }
 
+TEST(backups_of_a_host_with_a_slow_clock_displace_no_others) {
+    start();
+    for (int day = 1; day <= 4; day++) {
+        add(at(2026, 1, day, 3), PROVED);
+        add(at(2020, 1, day, 4), PROVED);
+    }
+    assert_kept(&(struct retention_counts){3, 0, 0}, at(2026, 1, 4, 5),
+                "2026-01-02 2026-01-03 2026-01-04 2020-01-04 ");
+    assert_int_equal(plan(3, 0, at(2026, 1, 4, 5)), at(2026, 1, 2, 3));
+    assert_int_equal(plan(3, 2, at(2026, 1, 4, 5)), at(2026, 1, 2, 3));
+    /* On that host, neither setting deletes any of the archive. */
+    assert_int_equal(plan(3, 0, at(2020, 1, 4, 5)), at(2026, 1, 1, 3));
+    assert_int_equal(plan(3, 2, at(2020, 1, 4, 5)), at(2026, 1, 1, 3));
+}
+
+TEST(a_backup_from_the_future_is_kept_without_its_archive) {
+    start();
+    add(at(2031, 1, 1, 3), PROVED);
+    add_days(at(2026, 1, 1, 3), at(2026, 1, 5, 3));
+    assert_int_equal(plan(2, 0, at(2026, 1, 5, 5)), at(2026, 1, 4, 3));
+    assert_plan("K---KK");
+    assert_int_equal(plan(2, 2, at(2026, 1, 5, 5)), at(2026, 1, 2, 3));
+    assert_true(f.keeps[0]);
+}
+
 TEST(what_is_not_proved_stays_until_something_newer_is) {
     const struct retention_counts keep = {1, 0, 0};
     int64_t now_s = at(2026, 1, 10, 5);

@@ -72,6 +72,7 @@ invoke_kv_backup_keep_monthly: 12
 invoke_kv_backup_keep_archive_days: 0
 invoke_kv_backup_rate: ""
 invoke_kv_backup_scratch: ""
+invoke_kv_backup_read_only: false
 
 # --- timeouts, in seconds
 invoke_kv_wait_s: 180

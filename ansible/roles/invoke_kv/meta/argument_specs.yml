@@ -221,6 +221,10 @@ argument_specs:
         description: Bytes per second that backups may transfer. Empty means 32MiB.
         type: str
         default: ""
+      invoke_kv_backup_read_only:
+        description: Makes the target only a source of restores, as a restore drill needs. Nothing is backed up or archived.
+        type: bool
+        default: false
       invoke_kv_backup_scratch:
         description:
           - Directory on each host with space for twice the data, where backups are created and verified. It is created if it

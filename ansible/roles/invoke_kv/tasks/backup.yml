@@ -64,17 +64,5 @@
       vars:
         paths: "{{ invoke_kv_backup_files.files | map(attribute='path') | list }}"
 
-- name: List the backups
-  ansible.builtin.find:
-    paths: "{{ invoke_kv_backup_dir }}"
-    file_type: directory
-    patterns: "[0-9]*T[0-9]*Z"
-  register: invoke_kv_backups
-
 - name: Remove the oldest backups
-  ansible.builtin.file:
-    path: "{{ item }}"
-    state: absent
-  loop: "{{ (invoke_kv_backups.files | map(attribute='path') | sort)[: surplus | int] }}"
-  vars:
-    surplus: "{{ [invoke_kv_backups.files | length - invoke_kv_backup_keep | int, 0] | max }}"
+  ansible.builtin.import_tasks: prune_backups.yml

@@ -56,5 +56,6 @@
 
 - name: Verify the backup
   ansible.builtin.command: runuser -u invoke-kv -- invoke-kv backup --verify {{ invoke_kv_beside }}restore
+  register: invoke_kv_verified
   changed_when: false
   when: not ansible_check_mode

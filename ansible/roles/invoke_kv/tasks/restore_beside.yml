@@ -53,5 +53,6 @@
       - "{{ invoke_kv_etc }}/invoke-kvd.conf"
       - --set
       - data_dir={{ invoke_kv_beside }}restored
+  register: invoke_kv_staged
   changed_when: true
   when: not ansible_check_mode

@@ -279,7 +279,7 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
     };
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
                                               "cluster|slowlog", "project|create",  "project|list",
-                                              "cluster|splits"};
+                                              "cluster|splits",  "cluster|backups"};
     static const char *const of_anybody[] = {"auth",  "hello",          "quit",
                                              "reset", "client|context", "client|multiplex"};
     const struct {
@@ -287,7 +287,7 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         const char *const *names;
         unsigned n;
     } lists[] = {{VERB_ADMIN, of_admins, sizeof of_admins / sizeof of_admins[0]},
-                 {VERB_SERVICE, of_services, 7},
+                 {VERB_SERVICE, of_services, 8},
                  {VERB_NO_AUTH, of_anybody, 6}};
     const struct verb *verbs = verb_table();
     for (unsigned l = 0; l < 3; l++) {

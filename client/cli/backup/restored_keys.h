@@ -1,0 +1,16 @@
+/* A temporary file for the keys that invoke-kvd has read from a backup. The user can see what they
+ * amount to before any is imported. Functions that return int return 0, or print the error and
+ * return an exit code. */
+#pragma once
+
+#include "client/cli/cli.h"
+
+struct restored_keys {
+    int file; /* -1 if it is not open */
+};
+
+int restored_keys_open(const struct cli *cli, struct restored_keys *keys);
+int restored_keys_count(const struct cli *cli, const struct restored_keys *keys, uint64_t *n_keys);
+/* Makes the file the standard input, for an import. No question can be asked afterwards. */
+int restored_keys_to_stdin(const struct cli *cli, const struct restored_keys *keys);
+void restored_keys_close(struct restored_keys *keys);
