@@ -19,7 +19,7 @@ def undo_clear(example: Example, application: Application) -> None:
     application.pause_and_check("before the clear")
     for key in ("undone:kept", "undone:rewritten", "undone:deleted"):
         host.cli("--project", "app", "set", key, "before")
-    host.cli("--project", "app", "clear", "--yes")
+    host.cli("--project", "app", "clear", "--db", "0", "--yes")  # as kv.clear() does
     host.cli("--project", "app", "set", "undone:rewritten", "after")
     assert host.cli("--project", "app", "delete", "undone:deleted", check=False).returncode == 1
     assert application.counter("placed:addon") == 0
