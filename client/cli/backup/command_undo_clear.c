@@ -3,6 +3,7 @@
  * it exists. It overwrites and deletes nothing, so an interrupted run can simply be repeated. */
 #include <errno.h>
 #include <inttypes.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "backup/format/archive.h"
@@ -14,6 +15,7 @@
 #include "client/cli/backup/server_tool.h"
 #include "client/cli/transfer/import_eviction.h"
 #include "client/cli/transfer/import_file.h"
+#include "client/cli/transfer/import_limits.h"
 #include "os/clock.h"
 
 enum { WAIT_DEFAULT_S = 60, WAIT_MAX_S = 86400 };
@@ -127,6 +129,31 @@ static int store_keys(const struct undo *undo) {
     return code;
 }
 
+/* A project with an eviction policy would make room by deleting the writes since the clear. The
+ * file's size only approximates what the keys are charged, so the estimate is generous. */
+static int check_space(const struct undo *undo, uint64_t n_keys) {
+    enum { SIZE_FACTOR = 2, BYTES_PER_KEY = 64 };
+    struct import_limits limits = {.cli = undo->cli};
+    struct project_space space;
+    struct stat file;
+    int code = import_limits_get_space(&limits, undo->cli->project, &space);
+    if (code != EXIT_OK || n_keys == 0 || space.evicting_databases == 0) {
+        return code;
+    }
+    if (fstat(undo->keys.file, &file) != 0) {
+        return cli_fail(undo->cli, EXIT_LOCAL_ERROR, "cannot measure the restored keys: %s",
+                        strerror(errno));
+    }
+    uint64_t needed =
+        space.used_bytes + SIZE_FACTOR * (uint64_t)file.st_size + BYTES_PER_KEY * n_keys;
+    return needed <= space.quota_bytes
+               ? EXIT_OK
+               : cli_fail(undo->cli, EXIT_REFUSED,
+                          "the restored keys could evict later writes, so nothing was restored: "
+                          "raise the project's quota to %" PRIu64 " bytes first",
+                          needed);
+}
+
 static int confirm_and_store(const struct undo *undo) {
     struct cli *cli = undo->cli;
     const char *project = undo->arguments->words[1];
@@ -134,6 +161,7 @@ static int confirm_and_store(const struct undo *undo) {
     uint64_t n_keys = 0;
     int code = restored_keys_count(cli, &undo->keys, &n_keys);
     code = code == EXIT_OK ? restore_count_live_keys(cli, true, &n_before) : code;
+    code = code == EXIT_OK ? check_space(undo, n_keys) : code;
     if (code != EXIT_OK) {
         return code;
     }

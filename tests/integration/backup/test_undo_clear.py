@@ -165,6 +165,19 @@ class UndoClearTest(Places, Archives):
         self.assertEqual(self.shop.call("DBSIZE"), 2000)
         self.assertEqual(self.shop.call("MGET", deleted, changed), [None, b"after"])
 
+    def test_a_cache_does_not_evict_later_writes(self):
+        self.begin()
+        self.run_cli("project", "quota", "shop", "1MiB")
+        self.shop.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        self.shop.pipeline([("SET", f"before-{i}", "x" * 8000) for i in range(100)])
+        self.shop.call("FLUSHDB")
+        self.shop.pipeline([("SET", f"after-{i}", "x" * 8000) for i in range(100)])
+        advice = re.search(r"quota to (\d+) bytes", self.undo(expect=REFUSED).err)
+        self.assertEqual(self.shop.call("DBSIZE"), 100)
+        self.run_cli("project", "quota", "shop", advice[1])
+        self.undo()
+        self.assertEqual(self.shop.call("DBSIZE"), 201)
+
     def test_a_lagging_archive_is_waited_for(self):
         self.begin()
         self.shop.call("SET", "deleted", "before")
