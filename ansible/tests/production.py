@@ -15,6 +15,7 @@ from context import Context
 from example import Example, check_proc
 from lab import Host, run
 from operators import s3_store
+from production_restores import drill, undo_clear
 from releases import BACKUP_CONF, NODE_CONF, assert_current_archiver
 from releases import released_package, version_of, wait_until
 from years import create_old_ca
@@ -183,7 +184,8 @@ def step_production(context: Context) -> None:
             application.await_orders()
             backup = ("invoke-kv", "backup", "--scheduled", "--now", BACKUP_CONF)
             assert "verified:" in context.host(1).execute(*AS_SERVICE_USER, *backup)
-            for event in (upgrade, rotate_ca, stale_tokens, power_cuts, memory_kill, restore):
+            faults = (stale_tokens, power_cuts, memory_kill)
+            for event in (upgrade, rotate_ca, *faults, undo_clear, drill, restore):
                 application.await_orders()
                 event(example, application)
                 application.await_orders()

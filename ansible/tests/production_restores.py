@@ -87,7 +87,7 @@ def drill(example: Example, application: Application) -> None:
     spare.execute("systemctl", "start", "invoke-kv-backup", timeout_s=300)
     assert "read_only = yes" in spare.cli("backup", BACKUP_CONF, check=False).stderr
     archiver = spare.execute("journalctl", "--unit", "invoke-kv-archive", "--output", "cat")
-    assert "archiving cluster" not in archiver, archiver
+    assert "writable target" in archiver and "archiving cluster" not in archiver, archiver
     assert "backups/drill-" not in context.host(1).execute(
         "invoke-kv", "backup", "--list", BACKUP_CONF
     )

@@ -10,6 +10,15 @@
     quiet: true
   run_once: true
 
+- name: Check that the hosts of a drill restore the same state
+  ansible.builtin.assert:
+    that: moment != 'latest' or not invoke_kv_backup_read_only | bool or ansible_play_hosts_all | length == 1
+    fail_msg: >-
+      Cannot restore several hosts with moment=latest from a read-only target, because another cluster may still
+      archive there: specify a time, such as -e moment=2026-12-20T14:03:07. Nothing was stopped
+    quiet: true
+  run_once: true
+
 # The time is given in the controller's time zone, which may differ from those of the hosts.
 - name: Convert the restore time to UTC
   ansible.builtin.command:
