@@ -106,6 +106,15 @@ class CaTest(ClusterTest):
         wait_for_dates(node, self.leaf, self.leaf, self.ca)
 
     @quick
+    def test_a_renewal_reissues_the_client_certificate(self):
+        self.prepare(CA_DAYS=80, DAYS=80)
+        before = {name: (self.certs / name).read_text() for name in ("client.pem", "client.key")}
+        self.renew()
+        self.assertGreater(expiry_of(self.certs / "client.pem"), time.time() + 365 * DAY_S)
+        for name, text in before.items():
+            self.assertEqual([old.read_text() for old in self.certs.glob(f"{name}.old-*")], [text])
+
+    @quick
     def test_only_the_cas_that_a_connection_depends_on_count(self):
         self.prepare(DAYS=365)
         other = self.certs / "other"

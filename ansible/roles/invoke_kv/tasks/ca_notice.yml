@@ -11,7 +11,8 @@
         fi
         if [ -s "$1.previous" ]; then
           echo "WARNING: The CA has been renewed. Clients that have the previous one can connect only until $(end "$1.previous")."
-          echo "Give them $1. Then delete $1.previous and run site.yml."
+          echo "Give them $1, and the reissued client.pem and client.key if they use those: the old ones may expire as early."
+          echo "Then delete $1.previous and run site.yml."
         fi
       - sh
       - "{{ invoke_kv_pki_dir }}/ca.pem"

@@ -100,7 +100,7 @@
             file=$pki/client
             if retire_unless_good; then
               "$make" "$pki" "$cluster" ""
-              echo new certificate
+              echo new certificate for clients
             fi
           - sh
           - "{{ invoke_kv_pki_dir }}"
@@ -117,6 +117,13 @@
         DAYS: "{{ invoke_kv_certificate_days }}"
       register: invoke_kv_made
       changed_when: "'new certificate' in invoke_kv_made.stdout | default('')"
+
+    - name: Warn that the client certificate has been reissued
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: {{ invoke_kv_pki_dir }}/client.pem and client.key have been reissued. Give them to the clients that use
+          them. The previous files are kept as *.old-TIME.
+      when: "'new CA' in invoke_kv_renewed.stdout | default('') or 'for clients' in invoke_kv_made.stdout | default('')"
 
   always:
     - name: Remove the decrypted CA key
