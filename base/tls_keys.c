@@ -214,14 +214,24 @@ static void find_issuers(const STACK_OF(X509) * trusted, const struct tls_keys *
     ERR_clear_error();
 }
 
-static int64_t next_expiry_of(const STACK_OF(X509) * authorities) {
+/* A CA that may be unused counts as expired this much earlier, because its date is compared with
+ * the time later, and on another host. */
+enum { UNUSED_CA_MARGIN_S = 300 };
+
+static bool outlasts(const X509 *certificate, int margin_s) {
+    int days = 0;
+    int seconds = 0;
+    return ASN1_TIME_diff(&days, &seconds, NULL, X509_get0_notAfter(certificate)) == 1 &&
+           (days > 0 || seconds > margin_s);
+}
+
+static int64_t next_expiry_of(const STACK_OF(X509) * authorities, int margin_s) {
     int64_t next_s = 0;
     int64_t last_s = 0;
     for (int i = 0; i < sk_X509_num(authorities); i++) {
         const X509 *authority = sk_X509_value(authorities, i);
         int64_t expiry_s = expiry_of(authority);
-        if (X509_cmp_current_time(X509_get0_notAfter(authority)) > 0 &&
-            (next_s == 0 || expiry_s < next_s)) {
+        if (outlasts(authority, margin_s) && (next_s == 0 || expiry_s < next_s)) {
             next_s = expiry_s;
         }
         last_s = expiry_s > last_s ? expiry_s : last_s;
@@ -232,12 +242,12 @@ static int64_t next_expiry_of(const STACK_OF(X509) * authorities) {
 int64_t tls_keys_ca_expiry_s(const struct tls_keys *verifier, const struct tls_keys *subject) {
     const STACK_OF(X509) *trusted = verifier != NULL ? verifier->authorities : NULL;
     if (subject == NULL) {
-        return next_expiry_of(trusted);
+        return next_expiry_of(trusted, UNUSED_CA_MARGIN_S);
     }
     STACK_OF(X509) *issuers = sk_X509_new_null();
     ASSERT(issuers != NULL);
     find_issuers(trusted, subject, issuers);
-    int64_t expiry_s = next_expiry_of(issuers);
+    int64_t expiry_s = next_expiry_of(issuers, 0);
     sk_X509_free(issuers);
     return expiry_s;
 }

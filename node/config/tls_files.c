@@ -95,14 +95,13 @@ static int64_t earlier(int64_t a_s, int64_t b_s) {
     return a_s <= 0 || (b_s > 0 && b_s < a_s) ? b_s : a_s;
 }
 
+/* Only the CAs above the node's own certificates count. The status adds the others in tls_ca. */
 static void find_expiry(struct tls_files *files) {
     int64_t clients_ca_s = 0;
     int64_t peers_ca_s = 0;
     if (files->clients != NULL) {
-        /* Any CA in tls_ca may have signed a client's certificate. */
-        clients_ca_s = tls_keys_ca_expiry_s(files->clients, NULL);
         /* No setting names the CA that clients trust, but it is usually in one of the CA files. */
-        clients_ca_s = earlier(clients_ca_s, tls_keys_ca_expiry_s(files->clients, files->clients));
+        clients_ca_s = tls_keys_ca_expiry_s(files->clients, files->clients);
         clients_ca_s = earlier(clients_ca_s, tls_keys_ca_expiry_s(files->peers, files->clients));
         files->clients_expiry_s =
             (uint64_t)earlier(tls_keys_expiry_s(files->clients), clients_ca_s);
@@ -174,7 +173,8 @@ static void log_expiry(const struct tls_keys *keys, enum config_key key) {
 void tls_files_log_expiry(const struct tls_files *files) {
     log_expiry(files->clients, CONFIG_KEY_tls_cert);
     log_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
-    time_t expiry = (time_t)files->ca_expiry_s;
+    time_t expiry =
+        (time_t)earlier((int64_t)files->ca_expiry_s, tls_keys_ca_expiry_s(files->clients, NULL));
     if (expiry > 0 && expiry - clock_wall_s() < CA_WARNING_S) {
         char text[32] = "";
         clock_format(text, sizeof text, CLOCK_ISO_8601, expiry);

@@ -10,6 +10,15 @@
 #include "node/server/server_internal.h"
 #include "node/sessions/blocking/waiters.h"
 
+/* Any CA in tls_ca may have signed a client's certificate, but a bundle also has unused ones. Their
+ * date is therefore found anew each time, so that it moves on to the next CA when one expires. */
+static uint64_t ca_expiry_of(const struct tls_files *tls) {
+    int64_t trusted_s = tls_keys_ca_expiry_s(tls->clients, NULL);
+    bool is_first =
+        trusted_s > 0 && (tls->ca_expiry_s == 0 || (uint64_t)trusted_s < tls->ca_expiry_s);
+    return is_first ? (uint64_t)trusted_s : tls->ca_expiry_s;
+}
+
 static void gather_clients(const struct server *server, struct status *to) {
     const struct session_host *host = &server->sessions;
     to->port = listener_port(server->listener);
@@ -30,7 +39,7 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->inflight_max_bytes = server->local.config->max_memory_inflight;
     to->clients_certificate_s = server->tls.clients_expiry_s;
     to->peers_certificate_s = server->tls.peers_expiry_s;
-    to->ca_expiry_s = server->tls.ca_expiry_s;
+    to->ca_expiry_s = ca_expiry_of(&server->tls);
 }
 
 static void gather_resources(const struct server *server, struct status *to) {

@@ -129,12 +129,9 @@ class CaTest(ClusterTest):
 
         concatenate(clients_ca, self.ca, other / "ca.pem")
         reload(node)
-        wait_for_dates(node, other / "ca.pem", self.leaf, other / "ca.pem")
+        wait_for_dates(node, self.leaf, self.leaf, other / "ca.pem")
         details = json.loads(invoke_kv([node], "--json", "cluster", "status")[1])["details"]
-        self.assertEqual(
-            [(problem["code"], problem.get("cause")) for problem in details],
-            [("ca_expiring", None), ("certificate_expiring", "ca_expiring")],
-        )
+        self.assertEqual([problem["code"] for problem in details], ["ca_expiring"])
 
     @quick
     def test_the_root_above_an_intermediate_counts(self):
