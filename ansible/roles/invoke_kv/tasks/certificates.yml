@@ -32,8 +32,13 @@
             [ ! -e "$pki/trusted.pem.new" ] && [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] || exit 0
             [ "$(openssl x509 -noout -issuer -nameopt RFC2253 -in "$ca")" = "issuer=CN=invoke-kv $cluster authority" ] || exit 0
             if ! openssl x509 -noout -checkend $((3 * 365 * 86400)) -in "$ca" >/dev/null; then
-              "$make" --renew-ca "$pki" "$cluster"
-              echo new CA
+              # invoke_kv_make_certs may name a script that lacks the option, and would take it for a directory.
+              if grep -qs -e --renew-ca "$(command -v "$make")"; then
+                "$make" --renew-ca "$pki" "$cluster"
+                echo new CA
+              else
+                echo not renewed
+              fi
             fi
             # The bundle of an unfinished rotation needs the renewed CA too. Its second line has the serial number.
             if [ -e "$pki/trusted.pem" ] && ! grep -qxF "$(sed -n 2p "$ca")" "$pki/trusted.pem"; then
@@ -50,6 +55,13 @@
       register: invoke_kv_renewed
       changed_when: "'new CA' in invoke_kv_renewed.stdout | default('')"
       when: invoke_kv_renews_ca | default(false)
+
+    - name: Warn that the CA was not renewed
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: The CA has less than three years left, but was not renewed, because {{ invoke_kv_make_certs }} lacks
+          --renew-ca. Set invoke_kv_make_certs to the script of this release, and run rotate-certs.yml again.
+      when: "'not renewed' in invoke_kv_renewed.stdout | default('')"
 
     # A certificate that expires soon, lacks a host name or has an expired CA is renamed and reissued. That is skipped
     # while a new CA is being created, because no node trusts that CA yet. One process issues all certificates, so that
