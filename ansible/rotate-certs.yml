@@ -72,6 +72,22 @@
       vars:
         invoke_kv_renews_ca: true
 
+# Clients may follow client.pem, so it must not change before all nodes trust its CA.
+- name: Issue the client certificate of a new CA
+  hosts: invoke_kv
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tags: trust
+  tasks:
+    - name: Reissue the client certificate if the old CA signed it
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: certificates.yml
+      vars:
+        invoke_kv_ca_is_trusted: true
+      when: (invoke_kv_pki_dir ~ '/trusted.pem') is exists
+
 - name: Issue new certificates
   hosts: invoke_kv
   become: true

@@ -72,7 +72,7 @@
           - sh
           - -euc
           - |
-            pki=$1 cluster=$2 days=$3 make=$4
+            pki=$1 cluster=$2 days=$3 make=$4 is_trusted=$5
             ca=$pki/ca.pem now=$(date -u +%Y%m%dT%H%M%SZ)
             if [ -s "$ca" ] && [ ! -e "$pki/trusted.pem.new" ]; then
               if [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] && ! openssl x509 -noout -checkend 0 -in "$ca" >/dev/null; then
@@ -97,10 +97,15 @@
                 openssl x509 -noout -check$kind "$name" -in "$file.pem" | grep -q 'does match' || return 1
               done
             }
-            retire_unless_good() {
-              [ -e "$file.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@" || return 1
+            retire() {
               [ ! -e "$file.key" ] || mv "$file.key" "$file.key.old-$now" || exit 1
-              mv "$file.pem" "$file.pem.old-$now" || exit 1
+              [ ! -e "$file.pem" ] || mv "$file.pem" "$file.pem.old-$now" || exit 1
+            }
+            retire_unless_good() {
+              [ -e "$file.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@" && retire
+            }
+            retire_if_of_old_ca() {
+              [ "$is_trusted" = yes ] && [ -e "$pki/trusted.pem" ] && ! openssl verify -CAfile "$ca" "$file.pem" >/dev/null 2>&1 && retire
             }
             while read -r id names; do
               file=$pki/node-$id
@@ -110,7 +115,7 @@
               echo new certificate
             done
             file=$pki/client
-            if retire_unless_good; then
+            if retire_unless_good || retire_if_of_old_ca; then
               "$make" "$pki" "$cluster" ""
               echo new certificate for clients
             fi
@@ -119,6 +124,7 @@
           - "{{ invoke_kv_cluster }}"
           - "{{ invoke_kv_certificate_renew_days }}"
           - "{{ invoke_kv_make_certs }}"
+          - "{{ 'yes' if invoke_kv_ca_is_trusted | default(false) else 'no' }}"
         stdin_add_newline: false
         stdin: |
           {% for member in invoke_kv_members if member.host in ansible_play_batch %}

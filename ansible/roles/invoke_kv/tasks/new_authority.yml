@@ -1,6 +1,6 @@
 # Replaces ca.pem with a new CA, and writes both CAs to trusted.pem. If trusted.pem exists, an earlier rotation is
 # unfinished and no further CA is created. The task can be repeated after an interruption, because trusted.pem.new keeps
-# the old CA until trusted.pem is complete.
+# the old CA until trusted.pem is complete. rotate-certs.yml reissues client.pem once all nodes trust the new CA.
 - name: Create a new CA alongside the old one
   ansible.builtin.command:
     argv:
@@ -14,7 +14,7 @@
           mv trusted.pem.part trusted.pem.new
         fi
         if [ ! -e ca.pem ] || cmp -s ca.pem trusted.pem.new; then
-          for name in client.pem client.key ca.key ca.pem; do
+          for name in ca.key ca.pem; do
             [ ! -e $name ] || mv $name $name.old-$now
           done
         fi
