@@ -383,7 +383,8 @@ static SSL_CTX *load_files(struct tls_context *context, const struct ikv_options
     if (context->ctx != NULL) { /* a reload runs in the event loop, which must not prompt */
         SSL_CTX_set_default_passwd_cb(ctx, no_password);
     }
-    if (!load_trust(ctx, options->ca_file, errors) || !load_certificate(ctx, options, errors)) {
+    /* A failed reload is repeated for each connection, so the large CA bundle is parsed last. */
+    if (!load_certificate(ctx, options, errors) || !load_trust(ctx, options->ca_file, errors)) {
         SSL_CTX_free(ctx);
         return NULL;
     }
