@@ -67,6 +67,16 @@
         tasks_from: "{{ 'wait_serving.yml' if groups.invoke_kv_down is defined else 'wait_healthy.yml' }}"
       run_once: true # noqa run-once
 
+    # Otherwise, the next run of rotate-certs.yml would resume the repair, and start nodes that were stopped on purpose.
+    - name: Mark an interrupted repair of the certificates as finished
+      ansible.builtin.file:
+        path: "{{ invoke_kv_pki_dir }}/repairing"
+        state: absent
+      delegate_to: localhost
+      become: false
+      run_once: true # noqa run-once
+      when: groups.invoke_kv | difference(ansible_play_hosts) | length == 0
+
     # If the run is interrupted before this task, the next run resumes the bootstrap.
     - name: Finish the bootstrap
       ansible.builtin.include_role:
