@@ -24,7 +24,7 @@ function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
     return [state === "up" ? "good" : "warning", state];
 }
 
-/** Lists only the certificates that expire soon. */
+/** Lists only the dates that are near. Each is the earliest of a certificate and its CAs. */
 function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): JSX.Element[] {
     return all
         .filter(({ expires_at_ms }) => expires_at_ms - now_ms < CERTIFICATE_SOON_MS)
@@ -33,10 +33,16 @@ function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): 
             const words = left_ms <= 0 ? "has expired" : `expires in ${plural(Math.floor(left_ms / DAY_MS), "day")}`;
             return (
                 <p key={use} class="soon">
-                    Its certificate for {use} {words}
+                    A certificate or CA for {use} {words}
                 </p>
             );
         });
+}
+
+/** The server warns of a CA much earlier than of a certificate, and reports that as a problem. */
+function CaWarning({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JSX.Element | null {
+    const is_soon = cluster.problems.some(({ code, parameters }) => code === "ca_expiring" && parameters?.node === node.id);
+    return is_soon ? <p class="soon">A CA expires within 90 days</p> : null;
 }
 
 function shardsOf(node: ClusterNode, cluster: Cluster): string {
@@ -85,6 +91,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                 uptime {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
             </p>
             <Certificates all={node.certificates ?? []} now_ms={cluster.time_ms} />
+            <CaWarning node={node} cluster={cluster} />
         </>
     );
 }

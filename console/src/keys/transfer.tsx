@@ -16,6 +16,26 @@ interface Counted {
     left_out_columns?: string[];
     evicted_keys?: number;
     bytes_to_evict?: number;
+    may_be_truncated?: boolean;
+    may_have_conflicts?: boolean;
+}
+
+/** Reports what the import could not rule out. */
+function Doubts({ counted }: { counted: Counted }): JSX.Element {
+    return (
+        <>
+            {counted.may_be_truncated === true && (
+                <Notice tone="warning" title="The file may be truncated">
+                    <p>The SQL dump lacks its closing line. Check that the number of keys is what you expect.</p>
+                </Notice>
+            )}
+            {counted.may_have_conflicts === true && (
+                <Notice tone="warning" title="Some keys were not checked for conflicts">
+                    <p>If two keys get the same name, the later one wins. The command line can check more keys.</p>
+                </Notice>
+            )}
+        </>
+    );
 }
 
 /** Reports evictions from other databases. The import fails if its own keys may be evicted. */
@@ -135,6 +155,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
         return (
             <Dialog title="Import keys" onClose={props.onClose}>
                 <Notice tone="good" title={`${plural(done.keys, "key")} imported`} role="status" />
+                <Doubts counted={done} />
                 <Evictions counted={done} />
                 <div class="buttons">
                     <button type="button" class="primary" onClick={props.onClose}>
@@ -193,6 +214,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                         )}
                     </Notice>
                 )}
+                {checked !== null && error === null && <Doubts counted={checked} />}
                 {checked !== null && error === null && <Evictions counted={checked} />}
                 {error !== null && <Failure error={error} />}
                 <div class="buttons">
