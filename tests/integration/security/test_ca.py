@@ -106,6 +106,15 @@ class CaTest(ClusterTest):
         wait_for_dates(node, self.leaf, self.leaf, self.ca)
 
     @quick
+    def test_a_renewal_reissues_the_client_certificate(self):
+        self.prepare(CA_DAYS=80, DAYS=80)
+        before = {name: (self.certs / name).read_text() for name in ("client.pem", "client.key")}
+        self.renew()
+        self.assertGreater(expiry_of(self.certs / "client.pem"), time.time() + 365 * DAY_S)
+        for name, text in before.items():
+            self.assertEqual([old.read_text() for old in self.certs.glob(f"{name}.old-*")], [text])
+
+    @quick
     def test_only_the_cas_that_a_connection_depends_on_count(self):
         self.prepare(DAYS=365)
         other = self.certs / "other"
@@ -120,12 +129,9 @@ class CaTest(ClusterTest):
 
         concatenate(clients_ca, self.ca, other / "ca.pem")
         reload(node)
-        wait_for_dates(node, other / "ca.pem", self.leaf, other / "ca.pem")
+        wait_for_dates(node, self.leaf, self.leaf, other / "ca.pem")
         details = json.loads(invoke_kv([node], "--json", "cluster", "status")[1])["details"]
-        self.assertEqual(
-            [(problem["code"], problem.get("cause")) for problem in details],
-            [("ca_expiring", None), ("certificate_expiring", "ca_expiring")],
-        )
+        self.assertEqual([problem["code"] for problem in details], ["ca_expiring"])
 
     @quick
     def test_the_root_above_an_intermediate_counts(self):

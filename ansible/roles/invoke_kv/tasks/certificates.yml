@@ -32,8 +32,13 @@
             [ ! -e "$pki/trusted.pem.new" ] && [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] || exit 0
             [ "$(openssl x509 -noout -issuer -nameopt RFC2253 -in "$ca")" = "issuer=CN=invoke-kv $cluster authority" ] || exit 0
             if ! openssl x509 -noout -checkend $((3 * 365 * 86400)) -in "$ca" >/dev/null; then
-              "$make" --renew-ca "$pki" "$cluster"
-              echo new CA
+              # invoke_kv_make_certs may name a script that lacks the option, and would take it for a directory.
+              if grep -qs -e --renew-ca "$(command -v "$make")"; then
+                "$make" --renew-ca "$pki" "$cluster"
+                echo new CA
+              else
+                echo not renewed
+              fi
             fi
             # The bundle of an unfinished rotation needs the renewed CA too. Its second line has the serial number.
             if [ -e "$pki/trusted.pem" ] && ! grep -qxF "$(sed -n 2p "$ca")" "$pki/trusted.pem"; then
@@ -51,6 +56,13 @@
       changed_when: "'new CA' in invoke_kv_renewed.stdout | default('')"
       when: invoke_kv_renews_ca | default(false)
 
+    - name: Warn that the CA was not renewed
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: The CA has less than three years left, but was not renewed, because {{ invoke_kv_make_certs }} lacks
+          --renew-ca. Set invoke_kv_make_certs to the script of this release, and run rotate-certs.yml again.
+      when: "'not renewed' in invoke_kv_renewed.stdout | default('')"
+
     # A certificate that expires soon, lacks a host name or has an expired CA is renamed and reissued. That is skipped
     # while a new CA is being created, because no node trusts that CA yet. One process issues all certificates, so that
     # only one CA is created.
@@ -60,7 +72,7 @@
           - sh
           - -euc
           - |
-            pki=$1 cluster=$2 days=$3 make=$4
+            pki=$1 cluster=$2 days=$3 make=$4 is_trusted=$5
             ca=$pki/ca.pem now=$(date -u +%Y%m%dT%H%M%SZ)
             if [ -s "$ca" ] && [ ! -e "$pki/trusted.pem.new" ]; then
               if [ "$(grep -c -e '-BEGIN ' "$ca")" = 1 ] && ! openssl x509 -noout -checkend 0 -in "$ca" >/dev/null; then
@@ -85,10 +97,15 @@
                 openssl x509 -noout -check$kind "$name" -in "$file.pem" | grep -q 'does match' || return 1
               done
             }
-            retire_unless_good() {
-              [ -e "$file.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@" || return 1
+            retire() {
               [ ! -e "$file.key" ] || mv "$file.key" "$file.key.old-$now" || exit 1
-              mv "$file.pem" "$file.pem.old-$now" || exit 1
+              [ ! -e "$file.pem" ] || mv "$file.pem" "$file.pem.old-$now" || exit 1
+            }
+            retire_unless_good() {
+              [ -e "$file.pem" ] && [ -s "$pki/ca.key" ] && [ ! -e "$pki/trusted.pem.new" ] && ! still_good "$@" && retire
+            }
+            retire_if_of_old_ca() {
+              [ "$is_trusted" = yes ] && [ -e "$pki/trusted.pem" ] && ! openssl verify -CAfile "$ca" "$file.pem" >/dev/null 2>&1 && retire
             }
             while read -r id names; do
               file=$pki/node-$id
@@ -98,15 +115,16 @@
               echo new certificate
             done
             file=$pki/client
-            if retire_unless_good; then
+            if retire_unless_good || retire_if_of_old_ca; then
               "$make" "$pki" "$cluster" ""
-              echo new certificate
+              echo new certificate for clients
             fi
           - sh
           - "{{ invoke_kv_pki_dir }}"
           - "{{ invoke_kv_cluster }}"
           - "{{ invoke_kv_certificate_renew_days }}"
           - "{{ invoke_kv_make_certs }}"
+          - "{{ 'yes' if invoke_kv_ca_is_trusted | default(false) else 'no' }}"
         stdin_add_newline: false
         stdin: |
           {% for member in invoke_kv_members if member.host in ansible_play_batch %}
@@ -117,6 +135,13 @@
         DAYS: "{{ invoke_kv_certificate_days }}"
       register: invoke_kv_made
       changed_when: "'new certificate' in invoke_kv_made.stdout | default('')"
+
+    - name: Warn that the client certificate has been reissued
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: {{ invoke_kv_pki_dir }}/client.pem and client.key have been reissued. Give them to the clients that use
+          them. The previous files are kept as *.old-TIME.
+      when: "'new CA' in invoke_kv_renewed.stdout | default('') or 'for clients' in invoke_kv_made.stdout | default('')"
 
   always:
     - name: Remove the decrypted CA key
