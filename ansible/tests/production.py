@@ -184,8 +184,8 @@ def step_production(context: Context) -> None:
             application.await_orders()
             backup = ("invoke-kv", "backup", "--scheduled", "--now", BACKUP_CONF)
             assert "verified:" in context.host(1).execute(*AS_SERVICE_USER, *backup)
-            faults = (stale_tokens, power_cuts, memory_kill)
-            for event in (upgrade, rotate_ca, *faults, undo_clear, drill, restore):
+            outages = (stale_tokens, power_cuts, memory_kill)
+            for event in (upgrade, rotate_ca, *outages, undo_clear, drill, restore):
                 application.await_orders()
                 event(example, application)
                 application.await_orders()

@@ -12,7 +12,7 @@ import { Queue, Worker } from "bullmq";
 const { connect } = createRequire(import.meta.url)("../../client/nodejs");
 const { KV_HOST: host, KV_TOKEN: token, KV_SERVICE_SECRET: secret, NODE_EXTRA_CA_CERTS: ca } = process.env;
 // Each new connection of BullMQ reads the CA again, as those of the kv package do.
-const tls = { get ca() { return readFileSync(ca); } };
+const tls = { get ca() { return readFileSync(String(ca)); } };
 const connection = { host, port: 7101, username: "app", password: token, tls, db: 1 };
 // The test is about lost and failed calls, so the deadline allows for a busy machine.
 const timeout = 60_000;

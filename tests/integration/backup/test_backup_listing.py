@@ -9,7 +9,7 @@ from harness.fixtures.backup_targets import Places
 from harness.resp import ReplyError
 from harness.wait import wait_for
 
-UNKNOWN = {"listed_ms": None, "total": 0, "backups": [], "windows": []}
+UNKNOWN: dict[str, object] = {"listed_ms": None, "total": 0, "backups": [], "windows": []}
 
 
 class BackupListingTest(Places, Archives):

@@ -1,4 +1,4 @@
-"""A node that is unfit to lead yields its shards, and status keeps an operator from stopping another."""
+"""A node that is unfit to lead yields its shards, and status makes maintenance wait."""
 
 import json
 import signal
@@ -16,7 +16,7 @@ def status(cluster, *arguments):
 
 def reports(cluster, code, node):
     details = json.loads(status(cluster, "--json")[1])["details"]
-    return any(found["code"] == code and found["parameters"]["node"] == node.id for found in details)
+    return any(item["code"] == code and item["parameters"]["node"] == node.id for item in details)
 
 
 class FitnessTest(ClusterTest):
