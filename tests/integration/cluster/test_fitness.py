@@ -7,6 +7,7 @@ import time
 from harness.case import ClusterTest, long
 from harness.cli import OK, invoke_kv
 from harness.disk import DiskFaults
+from harness.remedies import expect_remedy
 from harness.wait import wait_for
 
 
@@ -35,7 +36,8 @@ class FitnessTest(ClusterTest):
 
         faults.hang()
         wait_for(lambda: gateway.call("INCR", "n") and not hung.led_shards(), "node 2 to yield")
-        wait_for(lambda: reports(cluster, "disk_stalled", hung), "status to name the disk")
+        expect_remedy(self, cluster, "disk_stalled")
+        self.assertTrue(reports(cluster, "disk_stalled", hung))
         self.assert_maintenance_waits(cluster)
 
         faults.resume()
@@ -54,6 +56,7 @@ class FitnessTest(ClusterTest):
             return reports(cluster, "node_unstable", unstable)
 
         wait_for(pause_until_reported, "status to report the relapses", 60)
+        expect_remedy(self, cluster, "node_unstable")
         self.assert_maintenance_waits(cluster)
         self.assertFalse(unstable.led_shards())
 

@@ -128,6 +128,21 @@ class Procedures:
         self.finish()
 
     @big
+    def test_a_node_is_unfit_to_lead(self):
+        cluster = self.prepare()
+        faults = DiskFaults(cluster.directory)
+        cluster[2].environment = faults.environment()
+        self.begin(cluster)
+        faults.hang()
+        fill(cluster[1], "before")
+        self.wait_shown("the disk of node 2 has completed no write")
+        journal = self.inline(2, "journalctl -u invoke-kv | grep unfit")
+        self.assertIn("the disk does not complete writes", journal)
+        faults.resume()
+        self.inline(1, "kv cluster rebalance")
+        self.finish()
+
+    @big
     def test_a_node_is_down(self):
         self.begin()[2].kill()
         self.wait_shown("node 2 is down")

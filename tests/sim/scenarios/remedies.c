@@ -251,3 +251,13 @@ REMEDY(a_split_without_disk_space) {
     await_problem(REASON_SPLIT_STUCK);
     fail_jobs(cluster_node(1), 0);
 }
+
+REMEDY(a_state_machine_that_is_stuck) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *stuck = leader_of(0);
+    hold_entries(stuck, true);
+    conn_send(conn_open(other_node(stuck->id, 0)->id), "SET a 1");
+    await_problem(REASON_APPLY_STALLED);
+    node_kill(stuck, false);
+    node_start(stuck);
+}
