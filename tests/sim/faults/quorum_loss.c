@@ -54,7 +54,6 @@ static void check_leader(const struct node *node, unsigned k, const struct shard
             sim_fail("VERSIONS shard %u: node %u reuses index %" PRIu64, k, node->id,
                      history->index);
         }
-        history->is_recovered |= group_last_index(shard->group) > history->index + RECOVERY_JUMP;
         history->term = term;
         history->leader = node->id;
     }
@@ -72,6 +71,11 @@ static void check_node(struct process *process) {
         if (shard_is_quarantined(shard) && !process->node->may_have_bit_rot) {
             sim_fail("CORRUPT shard %u on node %u", k, process->node->id);
         }
+        /* A leader can answer a read in the iteration in which it becomes ready, before this check
+         * sees it. Its log has jumped by then. */
+        histories[k].is_recovered |=
+            group_role(shard->group) == GROUP_LEADER &&
+            group_last_index(shard->group) > histories[k].index + RECOVERY_JUMP;
         if (shard_is_ready(shard)) {
             check_leader(process->node, k, shard);
         }
