@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/checked.h"
+#include "node/cluster/heal/divergence.h"
 #include "node/cluster/relay/census.h"
 #include "node/cluster/relay/subscriber_sync.h"
 #include "node/connections/loop_phase_uv.h"
@@ -15,6 +16,18 @@
 
 enum { INLINE_JOB_ROUNDS = 4 }; /* rounds in which the loop may run state machine jobs itself */
 
+static void on_group_event(struct server *server, unsigned shard, const struct group_event *event,
+                           uint64_t now_ms) {
+    if (event->kind == GROUP_DIVERGED) {
+        divergence_stop(&server->local, shard, event);
+    } else if (event->kind == GROUP_CONFLICT) {
+        divergence_log_conflict(&server->conflict_logged_ms, shard, event);
+    } else if (event->kind != GROUP_SNAPSHOT_NEEDED ||
+               server_claim_snapshot(server, shard, event->node, now_ms)) {
+        shard_on_group_event(shards_get(server->shards, shard), event);
+    }
+}
+
 /* Passes Raft events to the replicas, which hand committed entries to their state machines. */
 static bool take_group_events(struct server *server, uint64_t now_ms) {
     bool any = false;
@@ -22,10 +35,7 @@ static bool take_group_events(struct server *server, uint64_t now_ms) {
         struct group_event event;
         while (group_take_event(shards_group(server->shards, i), now_ms, &event)) {
             any = true;
-            if (event.kind != GROUP_SNAPSHOT_NEEDED ||
-                server_claim_snapshot(server, i, event.node, now_ms)) {
-                shard_on_group_event(shards_get(server->shards, i), &event);
-            }
+            on_group_event(server, i, &event, now_ms);
         }
     }
     return any;

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/threshold.h"
+#include "node/cluster/heal/divergence.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/cluster/relay/census.h"
 #include "node/cluster/relay/subscriber_sync.h"
@@ -49,6 +50,7 @@ static enum error_code open_data_dir(struct server *server, struct error *error)
     }
     code = identity_open(config->data_dir, config->cluster, config->node_id, config->shards,
                          &server->local.identity, error);
+    code = code == ERROR_NONE ? divergence_check(&server->local, error) : code;
     if (code != ERROR_NONE) {
         return code;
     }

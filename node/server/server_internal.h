@@ -80,6 +80,7 @@ struct server {
     struct session_host sessions;
     struct isolation isolation;
     struct digests *digests;
+    uint64_t conflict_logged_ms;
     struct client_log *client_log;
     struct memory_monitor *memory_monitor;
     struct recorder *recorder;

@@ -85,7 +85,6 @@ static struct buffer make_report(struct server *server) {
     upgrade_timer_write(upgrade_own_timer(server->upgrade), &sections);
     budgets_write_report(server->budgets, &sections);
     crash_loop_write_report(&server->crash_loop, &sections);
-    fitness_write_report(&sections);
     join_write_report(server->join, &sections);
     ledger_write_report(server->ledger, &sections);
     archive_write_report(server->archive, &sections);
@@ -131,7 +130,6 @@ bool server_receive_health(struct server *server, uint64_t from, struct slice re
     budgets_on_peer_report(server->budgets, (uint32_t)from, report);
     server_update_request_budget(server);
     archive_on_peer_report(server->archive, report);
-    fitness_on_peer_report(server->fitness, from, report);
     return true;
 }
 

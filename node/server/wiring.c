@@ -61,6 +61,10 @@ static bool port_peer_is_unfit(void *data, uint64_t node) {
     return fitness_peer_is_unfit(((struct server *)data)->fitness, node);
 }
 
+static unsigned port_peer_revision(void *data, uint64_t node) {
+    return peers_revision(((struct server *)data)->peers, node);
+}
+
 static struct group_port group_port(struct server *server) {
     return (struct group_port){.data = server,
                                .send = port_send,
@@ -70,6 +74,7 @@ static struct group_port group_port(struct server *server) {
                                .reserve_disk_space = port_claim_disk_space,
                                .is_purge = machine_entry_is_purge,
                                .peer_is_unfit = port_peer_is_unfit,
+                               .peer_revision = port_peer_revision,
                                .clock = group_clock_port};
 }
 
@@ -281,9 +286,9 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
 
 static bool accepts_raft_message(const struct server *server, uint64_t from,
                                  const struct peer_message *message) {
-    bool claims_leadership = message->type == PEER_MESSAGE_APPEND ||
-                             message->type == PEER_MESSAGE_PROBE ||
-                             message->type == PEER_MESSAGE_VOTE;
+    bool claims_leadership =
+        message->type == PEER_MESSAGE_APPEND || message->type == PEER_MESSAGE_PROBE ||
+        message->type == PEER_MESSAGE_VOTE || message->type == PEER_MESSAGE_CONFLICT;
     return registry_may_receive(server->registry, from, message) &&
            (!claims_leadership || fences_allow_following(server->fences, from));
 }
@@ -333,6 +338,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
         registry_request_report(server->registry);
         fences_send(server->fences, node);
         locator_on_connected(server->locator);
+        fitness_on_connected(server->fitness, node);
         for (unsigned i = 0; i < shards_count(server->shards); i++) {
             group_link_up(shards_group(server->shards, i), clock_monotonic_ms(), node);
         }

@@ -363,7 +363,8 @@ static bool take_clock_event(struct group *group, struct group_event *event) {
 /* Clock reports are excluded, because they are not urgent. */
 static bool has_events(const struct group *group) {
     const struct group_pending_events *due = &group->due;
-    return due->role || due->installed || due->commit || due->reads || due->snapshots > 0;
+    return due->role || due->installed || due->commit || due->reads || due->snapshots > 0 ||
+           due->conflict.node != 0;
 }
 
 static bool take_flagged_event(bool *flag, enum group_event_kind kind, struct group_event *event) {
@@ -379,6 +380,11 @@ bool group_take_event(struct group *group, uint64_t now_ms, struct group_event *
     *event = (struct group_event){0};
     if (!group->started) {
         return false;
+    }
+    if (due->conflict.node != 0) {
+        *event = due->conflict;
+        due->conflict.node = 0;
+        return true;
     }
     if (take_flagged_event(&due->role, GROUP_ROLE_CHANGED, event) ||
         take_flagged_event(&due->installed, GROUP_INSTALLED, event) ||
@@ -637,6 +643,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
         group_forget_peer(peer);
         peer->match_at_connect = group_match_index(group, node);
         peer->stopping = false;
+        peer->conflict.term = 0; /* The node may have been replaced. */
     }
 }
 

@@ -52,6 +52,8 @@ struct group_port {
     bool (*is_purge)(struct slice entry);
     /* Whether `node` should lead only if no other voter can. May be NULL. */
     bool (*peer_is_unfit)(void *data, uint64_t node);
+    /* Like peers_revision(). May be NULL. */
+    unsigned (*peer_revision)(void *data, uint64_t node);
     /* Reports this replica's cluster time, for probe replies and a leader's appends. */
     void (*clock)(void *data, unsigned group, struct group_clock *clock);
 };
@@ -65,12 +67,15 @@ enum group_event_kind {
     GROUP_READS_CONFIRMED, /* see group_reads_confirmed() */
     /* Follower `node` needs truncated entries. The event repeats, so ignore it while a snapshot is
      * being sent. */
-    GROUP_SNAPSHOT_NEEDED
+    GROUP_SNAPSHOT_NEEDED,
+    GROUP_CONFLICT, /* The log conflicts with that of `node` at `index`; see group_conflicts.c. */
+    GROUP_DIVERGED  /* So it does, and `node` leads a quorum. The replica must stop serving. */
 };
 
 struct group_event {
     enum group_event_kind kind;
     uint64_t node;
+    uint64_t index;
     struct group_clock clock;
 };
 

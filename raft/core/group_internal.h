@@ -46,6 +46,12 @@ void append_queue_push(struct append_queue *queue, uint64_t prev, uint64_t n);
 /* Removes the first `n` entries after they were sent. */
 void append_queue_advance(struct append_queue *queue, uint64_t n);
 
+/* A conflict between the logs of a leader and a follower; see group_conflicts.c. */
+struct group_conflict {
+    uint64_t term; /* of the leader, or 0 for no conflict */
+    uint64_t index;
+};
+
 /* Progress of sending to one follower. */
 struct group_peer {
     struct group *group;
@@ -59,6 +65,7 @@ struct group_peer {
     uint64_t heard_ms;         /* when its last reply in this term arrived, or 0 */
     uint64_t heard_sent_ms;    /* when that reply was sent, by the peer's clock */
     uint64_t followed_ms;      /* local send time of the last APPEND that it acknowledged */
+    uint64_t matched_ms;       /* likewise, for the last one that confirmed the commit index */
     uint64_t append_sent_ms;   /* when an append was last sent */
     uint64_t sent_commit;      /* highest commit index conveyed to it */
     uint64_t match_at_connect; /* its match index when its link came up */
@@ -77,6 +84,8 @@ struct group_peer {
         uint64_t began_ms;
         uint64_t previous_ms; /* the duration of the previous round */
     } round;
+    struct group_conflict conflict;
+    uint64_t conflict_ms; /* when this leader learned of the conflict */
     enum group_condition condition;
     struct group_clock clock; /* the peer's last reported clock */
     uint64_t clock_noted_ms;  /* when `clock` arrived; 0 once group_take_event() has returned it */
@@ -108,7 +117,8 @@ struct group_pending_events {
     bool commit;
     bool reads;
     bool installed;
-    unsigned snapshots; /* number of peers that need a snapshot */
+    unsigned snapshots;          /* number of peers that need a snapshot */
+    struct group_event conflict; /* none if its node is 0 */
 };
 
 struct group {
@@ -172,6 +182,9 @@ struct group {
         uint64_t until_ms;
     } successor;
 
+    uint64_t refused_leader; /* Its log conflicts with this one. */
+    struct group_conflict refusal;
+
     enum group_condition condition;
     bool declines_entries;
     uint64_t had_leader_ms;  /* when this unhealthy replica last led, or became unhealthy */
@@ -228,6 +241,20 @@ void group_note_refilled(struct group *group);
 void group_yield_to_healthier(struct group *group, bool has_timed_out);
 void group_observe_leader(struct group *group, uint64_t now_ms, uint64_t from,
                           const struct peer_message *message);
+
+/* group_conflicts.c */
+/* Returns the entry that the receiver of this message should compare with its own. */
+struct raft_entry_id group_reference_for(const struct group *group, uint64_t to,
+                                         const struct raft_wire *wire);
+/* Checks an APPEND that is not from an earlier term, and answers it if it is refused. */
+bool group_refuses_append(struct group *group, uint64_t from, const struct raft_wire *wire,
+                          const struct peer_message *message);
+/* Checks a message of any other type. */
+bool group_ignores_for_conflict(struct group *group, uint64_t from, const struct raft_wire *wire);
+void group_receive_conflict(struct group *group, uint64_t from, const struct raft_wire *wire);
+/* Such a follower gets group_announce_conflict() instead of entries and heartbeats. */
+bool group_has_conflict_with(const struct group *group, const struct group_peer *peer);
+void group_announce_conflict(struct group *group, const struct group_peer *peer);
 
 /* group_state.c */
 /* Returns the last time at which a quorum was known to follow this leader, or 0 if there is none in

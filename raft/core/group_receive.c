@@ -201,6 +201,10 @@ static bool receive_append(struct group *group, struct raft_message *message,
         peer_message_release(from);
         return true;
     }
+    if (group_refuses_append(group, message->server_id, wire, from)) {
+        peer_message_release(from);
+        return true;
+    }
     n = admit_entries(group, wire, from, &prev_index, &prev_term);
     void *batch = n > 0 ? raft_malloc(1) : NULL;
     for (unsigned i = 0; i < n; i++) {
@@ -374,6 +378,9 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     if (wire->append_result.heard_ms > peer->followed_ms) {
         peer->followed_ms = wire->append_result.heard_ms;
     }
+    if (wire->append_result.rejected == 0 && last_index >= raft_commit_index(&group->raft)) {
+        peer->matched_ms = wire->append_result.heard_ms;
+    }
     if (rejected > 0) {
         peer->entries_sent_ms = 0;
     } else if (match > match_before) {
@@ -514,7 +521,8 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         peer_message_release(message);
         return false;
     }
-    if (group->options.reads_only && is_for_voters(wire->kind)) {
+    if ((group->options.reads_only && is_for_voters(wire->kind)) ||
+        group_ignores_for_conflict(group, from, wire)) {
         return true;
     }
     switch ((enum raft_message_kind)wire->kind) {
@@ -550,6 +558,9 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         }
         receive_probe_ack(group, from, wire);
         return true;
+    case PEER_MESSAGE_CONFLICT:
+        group_receive_conflict(group, from, wire);
+        return true;
     case PEER_MESSAGE_APPEND:
         break;
     }
@@ -563,7 +574,7 @@ static bool is_accepted(const struct group *group, uint64_t from, uint8_t type) 
         return false;
     }
     return type == PEER_MESSAGE_APPEND || type == PEER_MESSAGE_VOTE || type == PEER_MESSAGE_PROBE ||
-           is_member(group, from);
+           type == PEER_MESSAGE_CONFLICT || is_member(group, from);
 }
 
 bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,

@@ -40,6 +40,7 @@ static bool send_encoded(struct group *group, uint64_t to, enum peer_priority pr
                          uint8_t flags) {
     struct group_port *port = &group->options.port;
     wire->sender_flags = sender_flags(group, wire) | flags;
+    wire->reference = group_reference_for(group, to, wire);
     struct buffer header = {0};
     buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);
@@ -331,6 +332,7 @@ void group_forget_sends(struct group *group) {
         group->peers[i].heard_ms = 0;
         group->peers[i].heard_sent_ms = 0;
         group->peers[i].followed_ms = 0;
+        group->peers[i].matched_ms = 0;
         group->peers[i].match_at_connect = 0;
     }
 }
@@ -444,6 +446,10 @@ static void send_append(struct group *group, const struct raft_message *message)
     if (peer == NULL || args->term != raft_current_term(&group->raft) ||
         libraft_state(&group->raft) != RAFT_LEADER) {
         return; /* a held message from an earlier leadership */
+    }
+    if (group_has_conflict_with(group, peer)) {
+        group_announce_conflict(group, peer);
+        return;
     }
     /* libraft repeats entries while probing. Do not resend them while they are still queued. */
     bool repeated = peer->last_start == args->prev_log_index && peer->entries_sent_ms > 0 &&

@@ -27,9 +27,7 @@ static uint8_t pack_two_flags(bool first, bool second) {
     return (uint8_t)((first ? BIT_1 : 0) | (second ? BIT_2 : 0));
 }
 
-void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
-    buffer_put_u64(out, wire->term);
-    buffer_put_u8(out, wire->sender_flags);
+static void encode_body(struct buffer *out, const struct raft_wire *wire) {
     switch ((enum raft_message_kind)wire->kind) {
     case PEER_MESSAGE_APPEND:
         encode_append(out, wire);
@@ -66,8 +64,25 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
             buffer_put_u64(out, wire->probe_ack.host_wall_ms);
         }
         return;
+    case PEER_MESSAGE_CONFLICT:
+        buffer_put_u64(out, wire->conflict.leader_term);
+        buffer_put_u64(out, wire->conflict.index);
+        buffer_put_u8(out,
+                      pack_two_flags(wire->conflict.is_from_leader, wire->conflict.has_quorum));
+        return;
     }
     ASSERT(false && "unknown Raft message type");
+}
+
+void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
+    buffer_put_u64(out, wire->term);
+    buffer_put_u8(out, wire->sender_flags);
+    encode_body(out, wire);
+    if (raft_wire_may_have_reference(wire->kind) && wire->reference.index != 0) {
+        buffer_put_u64(out, wire->reference.index);
+        buffer_put_u64(out, wire->reference.term);
+        buffer_put_u16(out, wire->reference.fingerprint);
+    }
 }
 
 static bool decode_append(struct reader *reader, struct raft_wire *wire) {
@@ -153,8 +168,25 @@ static bool decode_body(struct reader *reader, struct raft_wire *wire) {
         return true;
     case PEER_MESSAGE_PROBE_ACK:
         return decode_probe_ack(reader, wire);
+    case PEER_MESSAGE_CONFLICT:
+        wire->conflict.leader_term = reader_u64(reader);
+        wire->conflict.index = reader_u64(reader);
+        return decode_bits(reader, &wire->conflict.is_from_leader, &wire->conflict.has_quorum) &&
+               wire->conflict.leader_term > 0 && wire->conflict.index > 0;
     }
     return false;
+}
+
+static bool decode_reference(struct reader *reader, struct raft_wire *wire) {
+    struct raft_entry_id *id = &wire->reference;
+    *id = (struct raft_entry_id){0};
+    if (!raft_wire_may_have_reference(wire->kind) || reader->rest.size == 0) {
+        return true;
+    }
+    id->index = reader_u64(reader);
+    id->term = reader_u64(reader);
+    id->fingerprint = reader_u16(reader);
+    return id->index > 0 && id->index <= max_index && id->term > 0;
 }
 
 bool raft_wire_decode(uint8_t kind, struct slice header, struct raft_wire *wire) {
@@ -162,5 +194,6 @@ bool raft_wire_decode(uint8_t kind, struct slice header, struct raft_wire *wire)
     wire->kind = kind;
     wire->term = reader_u64(&reader);
     wire->sender_flags = reader_u8(&reader);
-    return decode_body(&reader, wire) && reader_done(&reader) && wire->term > 0;
+    return decode_body(&reader, wire) && decode_reference(&reader, wire) && reader_done(&reader) &&
+           wire->term > 0;
 }

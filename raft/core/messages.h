@@ -15,6 +15,11 @@
  *   PROBE          u64 round: is the sender still leader of its term?
  *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored,
  *                  2 followed by u64 uncorrected wall clock in ms; from feature level 5 on)
+ *   CONFLICT       u64 leader's term, u64 index, u8 bits (1 from the leader, 2 it has a quorum)
+ *
+ * From PEER_REVISION_CONFLICTS on, CONFLICT exists, and three types may end with a *reference* to
+ * an entry: u64 index, u64 term, u16 fingerprint. In an APPEND, that is the previous entry. In an
+ * APPEND_RESULT or VOTE_RESULT, it is the sender's last committed entry. See group_conflicts.c.
  *
  * InstallSnapshot has no message of its own: raft/snapshot/snapshot_stream.h carries snapshots. */
 #pragma once
@@ -33,7 +38,8 @@ enum raft_message_kind {
     PEER_MESSAGE_TIMEOUT_NOW = 5,
     PEER_MESSAGE_PROBE = 6,
     PEER_MESSAGE_PROBE_ACK = 7,
-    PEER_MESSAGE_RAFT_LAST = 7
+    PEER_MESSAGE_CONFLICT = 8,
+    PEER_MESSAGE_RAFT_LAST = 8
 };
 
 enum raft_sender_flags {
@@ -60,11 +66,18 @@ struct raft_wire_entry {
     uint8_t kind;
 };
 
+struct raft_entry_id {
+    uint64_t index;
+    uint64_t term;
+    uint16_t fingerprint; /* see raft/log/fingerprint.h */
+};
+
 /* One decoded header. An initializer would clear 4 KiB, so frequent senders assign the fields. */
 struct raft_wire {
     uint8_t kind; /* enum raft_message_kind */
     uint8_t sender_flags;
     uint64_t term;
+    struct raft_entry_id reference; /* absent if its index is 0 */
     union {
         struct {
             uint64_t prev_index;
@@ -107,8 +120,19 @@ struct raft_wire {
             uint64_t host_wall_ms; /* 0: absent */
             bool anchored;
         } probe_ack;
+        struct {
+            uint64_t leader_term;
+            uint64_t index;
+            bool is_from_leader;
+            bool has_quorum;
+        } conflict;
     };
 };
+
+static inline bool raft_wire_may_have_reference(uint8_t kind) {
+    return kind == PEER_MESSAGE_APPEND || kind == PEER_MESSAGE_APPEND_RESULT ||
+           kind == PEER_MESSAGE_VOTE_RESULT;
+}
 
 void raft_wire_encode(struct buffer *out, const struct raft_wire *wire);
 

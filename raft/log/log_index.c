@@ -4,6 +4,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "raft/log/fingerprint.h"
 #include "raft/log/log_format.h"
 
 enum { CHUNK_ENTRIES = 1024 };
@@ -364,6 +365,7 @@ void log_index_append(struct log_index *index, unsigned group, uint64_t first,
             .payload = payload_ref(from->payload),
             .location = {.segment = (uint32_t)(ticket >> 32), .unit = (uint32_t)ticket},
             .size = (uint32_t)from->payload->size,
+            .fingerprint = log_entry_fingerprint(from->kind, payload_slice(from->payload)),
             .kind = (uint8_t)from->kind,
             .pending = true,
         };
@@ -501,8 +503,17 @@ bool log_index_restore(struct log_index *index, unsigned group,
     return true;
 }
 
+static struct log_index_entry replayed_entry(uint64_t term, enum log_entry_kind kind,
+                                             struct slice payload, struct log_location location) {
+    return (struct log_index_entry){.term = term,
+                                    .location = location,
+                                    .size = (uint32_t)payload.size,
+                                    .fingerprint = log_entry_fingerprint(kind, payload),
+                                    .kind = (uint8_t)kind};
+}
+
 bool log_index_replay_append(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                             enum log_entry_kind kind, uint32_t size,
+                             enum log_entry_kind kind, struct slice payload,
                              struct log_location location) {
     struct group *g = group_of(index, group);
     if (i < g->state.first || i - 1 > g->state.last || i > LOG_INDEX_MAX) {
@@ -510,27 +521,26 @@ bool log_index_replay_append(struct log_index *index, unsigned group, uint64_t i
     }
     truncate_from(index, group, i);
     struct log_index_entry *entry = group_slot(g, i);
-    *entry = (struct log_index_entry){
-        .term = term, .location = location, .size = size, .kind = (uint8_t)kind};
+    *entry = replayed_entry(term, kind, payload, location);
     add_segment_usage(index, group, entry);
     g->state.last = i;
     return true;
 }
 
 bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                                 enum log_entry_kind kind, uint32_t size,
+                                 enum log_entry_kind kind, struct slice payload,
                                  struct log_location location) {
     struct group *g = group_of(index, group);
     if (!group_has(g, i)) {
         return false;
     }
     struct log_index_entry *entry = group_slot(g, i);
-    if (entry->kind != 0 && (entry->term != term || entry->kind != kind || entry->size != size)) {
+    if (entry->kind != 0 &&
+        (entry->term != term || entry->kind != kind || entry->size != payload.size)) {
         return false;
     }
     entry_drop(index, group, entry);
-    *entry = (struct log_index_entry){
-        .term = term, .location = location, .size = size, .kind = (uint8_t)kind};
+    *entry = replayed_entry(term, kind, payload, location);
     add_segment_usage(index, group, entry);
     return true;
 }

@@ -29,6 +29,7 @@ struct log_index_entry {
     struct payload *payload;      /* NULL when not cached */
     struct log_location location; /* holds the append's ticket while pending */
     uint32_t size;                /* payload size */
+    uint16_t fingerprint;         /* see raft/log/fingerprint.h */
     uint8_t kind;                 /* enum log_entry_kind, or 0 until recovery finds the entry */
     bool pending;
 };
@@ -94,10 +95,11 @@ bool log_index_restore(struct log_index *index, unsigned group,
                        const struct log_group_state *state);
 /* Replays an append of one durable entry. False when it would leave a gap or is out of range. */
 bool log_index_replay_append(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                             enum log_entry_kind kind, uint32_t size, struct log_location location);
+                             enum log_entry_kind kind, struct slice payload,
+                             struct log_location location);
 /* Replays a relocation. False when the entry is not there or has another term. */
 bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                                 enum log_entry_kind kind, uint32_t size,
+                                 enum log_entry_kind kind, struct slice payload,
                                  struct log_location location);
 /* Replays a cut. False when it lies outside the log. */
 bool log_index_replay_truncation(struct log_index *index, unsigned group, uint64_t i,

@@ -66,15 +66,16 @@ static enum error_code replay_group_record(const struct replay *replay, uint64_t
                                            const struct log_record *record) {
     const struct log_location location = {.segment = (uint32_t)replay->header->number,
                                           .unit = (uint32_t)(offset / 8)};
+    const struct slice payload = log_record_payload(replay->segment, offset, record);
     bool is_valid = true;
     switch (record->type) {
     case LOG_RECORD_ENTRY:
         is_valid = log_index_replay_append(replay->index, record->group, record->index,
-                                           record->term, record->kind, record->size, location);
+                                           record->term, record->kind, payload, location);
         break;
     case LOG_RECORD_RELOCATED:
         is_valid = log_index_replay_relocation(replay->index, record->group, record->index,
-                                               record->term, record->kind, record->size, location);
+                                               record->term, record->kind, payload, location);
         break;
     case LOG_RECORD_VOTE:
         log_index_set_vote(replay->index, record->group, record->term, record->index);
@@ -99,8 +100,7 @@ static enum error_code replay_group_record(const struct replay *replay, uint64_t
     }
     if ((record->type == LOG_RECORD_ENTRY || record->type == LOG_RECORD_RELOCATED) &&
         record->kind == LOG_ENTRY_CHANGE) {
-        log_index_pin_configuration(replay->index, record->group, record->index,
-                                    log_record_payload(replay->segment, offset, record));
+        log_index_pin_configuration(replay->index, record->group, record->index, payload);
     }
     return ERROR_NONE;
 }

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "os/clock.h"
+#include "raft/log/fingerprint.h"
 #include "raft/log/log_internal.h"
 
 enum {
@@ -224,6 +225,11 @@ bool log_lookup(const struct log *log, unsigned group, uint64_t index, uint64_t 
     *term = state.base_term;
     *kind = 0;
     return true;
+}
+
+uint16_t log_fingerprint(const struct log *log, unsigned group, uint64_t index) {
+    const struct log_index_entry *entry = log_index_get(log->index, group, index);
+    return entry != NULL ? entry->fingerprint : LOG_FINGERPRINT_UNKNOWN;
 }
 
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry) {

@@ -193,6 +193,7 @@ static void on_handshake_data(struct out_link *link, struct slice input) {
         return;
     }
     if (link->state != OUT_CLOSED) {
+        link->revision = answer.revision;
         on_established(link);
     }
 }

@@ -83,6 +83,10 @@ static inline void peer_message_release(const struct peer_message *message) {
     }
 }
 
+/* Revisions add optional messages and fields, which change no replicated state and therefore need
+ * no feature level. Releases up to 7a have revision 0. */
+enum { PEER_REVISION_FITNESS = 1, PEER_REVISION_CONFLICTS = 1, PEER_REVISION = 1 };
+
 enum { PEER_RELEASE_SIZE = 32 }; /* size of a release name, including the NUL */
 
 /* The identity that a node presents in a handshake, in addition to its node ID. */
@@ -187,6 +191,9 @@ bool peers_is_up(const struct peers *peers, uint64_t node);
 bool peers_has_incoming(struct peers *peers, uint64_t node);
 /* Returns true if the last loop iteration may have left received data unread. */
 bool peers_have_unread(const struct peers *peers);
+/* Returns the protocol revision of the process that accepted the outgoing link, or 0 if the link is
+ * down. A queued message never outlives its link, so no other process can receive it. */
+unsigned peers_revision(const struct peers *peers, uint64_t node);
 uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoing link, or 0 */
 uint64_t peers_boot(const struct peers *peers);                 /* as given to peers_open() */
 uint64_t peers_queued_bytes(const struct peers *peers, uint64_t node);

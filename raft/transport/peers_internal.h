@@ -48,8 +48,9 @@ struct out_link {
     enum out_state state;
     unsigned n_pending; /* handles and name look-ups that libuv still holds */
     uint64_t epoch;
-    bool writing;  /* `write` is in progress */
-    bool batching; /* that write holds a batch from `queues` */
+    unsigned revision; /* of the acceptor */
+    bool writing;      /* `write` is in progress */
+    bool batching;     /* that write holds a batch from `queues` */
     struct peer_queues *queues;
     struct wire_handshake_decoder handshake_decoder;
     uint8_t hello[WIRE_HANDSHAKE_MAX];

@@ -71,6 +71,7 @@ void peers_fill_identity(const struct peers *peers, struct wire_handshake *hands
     snprintf(handshake->release, sizeof handshake->release, "%s", identity->release);
     handshake->named = identity->named;
     handshake->is_restoring = identity->is_restoring;
+    handshake->revision = PEER_REVISION;
 }
 
 bool peers_check(const struct peers *peers, const struct wire_handshake *handshake,
@@ -424,6 +425,11 @@ bool peers_have_unread(const struct peers *peers) {
 uint64_t peers_epoch(const struct peers *peers, uint64_t node) {
     const struct out_link *link = up_link(peers, node);
     return link == NULL ? 0 : link->epoch;
+}
+
+unsigned peers_revision(const struct peers *peers, uint64_t node) {
+    const struct out_link *link = up_link(peers, node);
+    return link == NULL ? 0 : link->revision;
 }
 
 uint64_t peers_boot(const struct peers *peers) {

@@ -38,6 +38,7 @@ static void put_handshake_body(struct buffer *out, const struct wire_handshake *
     put_text(out, handshake->release, WIRE_RELEASE_MAX);
     buffer_put_u8(out, handshake->named);
     buffer_put_u8(out, handshake->is_restoring);
+    buffer_put_u8(out, handshake->revision);
 }
 
 static uint32_t handshake_crc(const uint8_t *frame, size_t body_size) {
@@ -102,6 +103,7 @@ static bool get_handshake_body(struct slice body, struct wire_handshake *handsha
     }
     handshake->named = reader.rest.size > 0 && reader_u8(&reader) == 1;
     handshake->is_restoring = reader.rest.size > 0 && reader_u8(&reader) == 1;
+    handshake->revision = reader.rest.size > 0 ? reader_u8(&reader) : 0;
     /* Ignore any fields that a later release appends. */
     return !reader.failed;
 }

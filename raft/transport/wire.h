@@ -16,7 +16,8 @@
  *     REFUSED (3): error code u32, reason (u32 length, bytes)
  *     identity:    cluster id u64, level u32, lowest and highest fragment version u16 each,
  *                  release (u32 length, bytes), named u8 (from feature level 2 on), restoring u8
- *                  (from level 4 on); a later release may append to it
+ *                  (from level 4 on), revision u8 (see peers_revision()); a later release may
+ *                  append to it
  *
  * All data after the handshake consists of fragments:
  *
@@ -94,6 +95,7 @@ struct wire_handshake {
     char release[WIRE_RELEASE_MAX + 1];
     bool named;           /* see peer_identity; not sent at feature level 1 */
     bool is_restoring;    /* see peer_identity */
+    uint8_t revision;     /* see peers_revision() */
     enum error_code code; /* REFUSED */
     char reason[WIRE_REASON_MAX + 1];
 };

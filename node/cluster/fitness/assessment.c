@@ -220,7 +220,8 @@ void assessment_update(struct assessment *assessment, const struct assessment_in
     if (faults != 0) {
         assessment_extend_probation(assessment, input->now_ms + FITNESS_PROBATION_MS);
     }
-    assessment->faults = faults | (is_unstable(assessment) ? FITNESS_UNSTABLE : 0U);
+    assessment->faults = faults | (is_unstable(assessment) ? FITNESS_UNSTABLE : 0U) |
+                         (input->has_diverged ? FITNESS_DIVERGED : 0U);
     assessment->current_symptoms =
         assessment->faults | lasting_problems(assessment, input, FITNESS_SYMPTOM_UNITS, 0);
     for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {

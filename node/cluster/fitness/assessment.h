@@ -27,7 +27,7 @@ enum {
     FITNESS_RECENT_RELAPSES_MAX = 40,
     FITNESS_UNSTABLE_RELAPSES = 3,
     FITNESS_UNSTABLE_MS = 20000,
-    FITNESS_FAULT_KINDS = 5
+    FITNESS_FAULT_KINDS = 6
 };
 
 struct assessed_peer {
@@ -70,6 +70,7 @@ struct assessment_input {
     uint64_t log_queued_bytes;
     bool log_lacks_space;
     bool is_disk_low;
+    bool has_diverged;
 };
 
 void assessment_init(struct assessment *assessment, uint64_t self, uint64_t election_ms,

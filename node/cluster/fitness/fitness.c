@@ -1,7 +1,6 @@
 #include "node/cluster/fitness/fitness.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "node/cluster/fitness/succession.h"
 #include "node/router/forward.h"
@@ -11,8 +10,6 @@ enum {
     TICK_MAX_MS = 250, /* A longer interval is a pause, in which no other thread ran either. */
     APPLY_STALL_UNITS = 10
 };
-
-static const char report_line[] = "fitness_protocol:v1\r\n";
 
 struct shard_fitness {
     struct succession succession;
@@ -49,15 +46,13 @@ void fitness_extend_probation(struct fitness *fitness, uint64_t until_ms) {
 
 /* ---- messages ---- */
 
-void fitness_write_report(struct buffer *out) {
-    buffer_append_slice(out, slice_of(report_line));
+static bool understands_fitness(const struct fitness *fitness, uint64_t node) {
+    return peers_revision(registry_peers(fitness->registry), node) >= PEER_REVISION_FITNESS;
 }
 
-void fitness_on_peer_report(struct fitness *fitness, uint64_t from, struct slice report) {
-    bool is_understood = memmem(report.data, report.size, report_line, strlen(report_line)) != NULL;
-    registry_get_or_create(fitness->registry, from)->understands_fitness = is_understood;
-    if (!is_understood) {
-        assessment_forget(&fitness->assessment, from);
+void fitness_on_connected(struct fitness *fitness, uint64_t node) {
+    if (!understands_fitness(fitness, node)) {
+        assessment_forget(&fitness->assessment, node);
     }
 }
 
@@ -79,10 +74,9 @@ static void send_message(struct fitness *fitness) {
     const struct peer_message message = {.type = PEER_MESSAGE_FITNESS,
                                          .header = buffer_slice(&header)};
     for (unsigned i = 0; i < config->n_nodes; i++) {
-        const struct peer_record *peer = registry_get(fitness->registry, config->nodes[i].id);
-        /* Without a report, the peer may have restarted with an earlier release. */
-        if (peer->understands_fitness && peer->report.size > 0) {
-            (void)peers_send(registry_peers(fitness->registry), peer->id, PEER_PRIORITY_URGENT,
+        uint64_t node = config->nodes[i].id;
+        if (understands_fitness(fitness, node)) {
+            (void)peers_send(registry_peers(fitness->registry), node, PEER_PRIORITY_URGENT,
                              &message);
         }
     }
@@ -106,8 +100,11 @@ static void update_members(struct fitness *fitness) {
 static const char *describe_worst(unsigned faults) {
     static const char *const texts[FITNESS_FAULT_KINDS] = {
         "the node has stalled or lost contact repeatedly",
-        "another node reaches more of the cluster", "the disk is nearly full",
-        "the state machine makes no progress", "the disk does not complete writes"};
+        "another node reaches more of the cluster",
+        "the disk is nearly full",
+        "the state machine makes no progress",
+        "the disk does not complete writes",
+        "its data differs from that of other replicas"};
     unsigned worst = 0;
     for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
         worst = (faults >> i & 1) != 0 ? i : worst;
@@ -177,7 +174,7 @@ static void log_new_faults(const struct assessment *assessment, unsigned previou
     }
 }
 
-void fitness_tick(struct fitness *fitness, uint64_t now_ms) {
+void fitness_tick(struct fitness *fitness, uint64_t now_ms, bool has_diverged) {
     struct assessment *assessment = &fitness->assessment;
     struct log *log = shards_log(fitness->shards);
     const struct log_stats stats = log_stats(log);
@@ -188,7 +185,8 @@ void fitness_tick(struct fitness *fitness, uint64_t now_ms) {
                                            .log_batches = stats.batches,
                                            .log_queued_bytes = stats.queued_bytes,
                                            .log_lacks_space = !log_has_space(log),
-                                           .is_disk_low = disk_usage(fitness->disk)->is_low};
+                                           .is_disk_low = disk_usage(fitness->disk)->is_low,
+                                           .has_diverged = has_diverged};
     unsigned previous_faults = assessment->faults;
     assessment_update(assessment, &input);
     log_new_faults(assessment, previous_faults);

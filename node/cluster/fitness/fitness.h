@@ -12,15 +12,14 @@ struct fitness;
 /* The result is a single allocation. */
 struct fitness *fitness_new(const struct local_node *local, struct shards *shards,
                             struct registry *registry, const struct disk_monitor *disk);
-/* Call this on every tick once the node has started. */
-void fitness_tick(struct fitness *fitness, uint64_t now_ms);
+/* Call this on every tick once the node has started. For `has_diverged`, see FITNESS_DIVERGED. */
+void fitness_tick(struct fitness *fitness, uint64_t now_ms, bool has_diverged);
 /* Keeps the node on probation until the given time. */
 void fitness_extend_probation(struct fitness *fitness, uint64_t until_ms);
 /* Returns false if the message is malformed. */
 bool fitness_receive(struct fitness *fitness, uint64_t from, struct slice header);
-/* A line in the health report tells the peers that this release understands the messages. */
-void fitness_write_report(struct buffer *out);
-void fitness_on_peer_report(struct fitness *fitness, uint64_t from, struct slice report);
+/* Call this when the outgoing link to a peer comes up, because its release may have changed. */
+void fitness_on_connected(struct fitness *fitness, uint64_t node);
 void fitness_fill_status(const struct fitness *fitness, struct status *status);
 
 /* Whether the peer has reported a fault. */

@@ -14,7 +14,8 @@ enum fitness_fault {
     FITNESS_MISSING_LINKS = 2, /* A peer has working links to more members than this node. */
     FITNESS_DISK_LOW = 4,
     FITNESS_APPLY_STALLED = 8, /* This fault concerns one shard, at its leader. */
-    FITNESS_DISK_STALLED = 16
+    FITNESS_DISK_STALLED = 16,
+    FITNESS_DIVERGED = 32 /* The digest of a replica lacks a quorum. */
 };
 
 struct fitness_link {

@@ -238,6 +238,7 @@ bool registry_may_receive(const struct registry *registry, uint64_t from,
 /* An unrecognized data directory gets no leader messages, or it would act as the old member. */
 bool registry_may_send(const struct registry *registry, uint64_t to,
                        const struct peer_message *message) {
-    bool leads = is_from_leader(message->type) || message->type == PEER_MESSAGE_TIMEOUT_NOW;
+    bool leads = is_from_leader(message->type) || message->type == PEER_MESSAGE_TIMEOUT_NOW ||
+                 message->type == PEER_MESSAGE_CONFLICT;
     return !leads || registry_recognizes(registry, message->group, to);
 }

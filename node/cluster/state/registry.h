@@ -41,7 +41,6 @@ struct peer_record {
     struct buffer report;     /* empty while it is disconnected */
     struct node_info *parsed; /* caches the result of registry_report() */
     struct upgrade_timer timer; /* from the report */
-    bool understands_fitness;   /* likewise; see fitness_write_report() */
     char console[STATUS_CONSOLE_SIZE];
     uint64_t census_asked_ms;    /* since when it owes an answer to a PUBSUB query, or 0 */
     uint64_t refused_directory;  /* see struct view_node */

@@ -11,7 +11,7 @@ import time
 import unittest
 from pathlib import Path
 
-from harness.case import big, quick
+from harness.case import big, long, quick
 from harness.cli import LOCAL
 from harness.cluster import ROOT, free_port
 from harness.fixtures.backup_targets import Places
@@ -146,35 +146,48 @@ class NodeRemedies(Recoveries):
         self.replace(node)
         node.start()
 
-    @big
+    @long
     def test_diverged_replicas(self):
-        """The voter's disk is rolled back, so it writes other entries at the same positions."""
+        """The leader gets the state files of another history, so only its digest differs."""
         cluster = self.begin(1)
-        voter, reader = cluster[1], cluster.add_node()
-        reader.settings["role"] = "reader"
-        reader.may_report = True
+        leader = cluster[1]
+        leader.may_report = True
+        leader.stop()
+        original = shutil.copytree(leader.data, leader.data + "-original")
+        cluster.start()
+        leader.call("SET", "key", "other history")
+        leader.stop()
+        other = Path(shutil.move(leader.data, leader.data + "-other"))
+        os.rename(original, leader.data)
+        cluster.start()
+        for _ in range(10):
+            leader.call("SET", "unrelated", 1)
+        followers = [cluster.add_node(), cluster.add_node()]
         cluster.write_configs()
         cluster.reload()
-        reader.start()
-        self.kv("cluster", "add", reader.id)
-        voter.stop()
-        earlier = shutil.copytree(voter.data, voter.data + "-earlier")
-        cluster.start()
-        voter.call("SET", "forgotten", 1)
-        cluster.wait_caught_up()
-        reader.stop()
-        voter.stop()
-        shutil.rmtree(voter.data)
-        os.rename(earlier, voter.data)
-        for node in (voter, reader):
+        for node in followers:
             node.start()
-            cluster.wait_ready()
-            with voter.client() as client:
-                for _ in range(600):
-                    client.call("INCR", "counter")
+            self.kv("cluster", "add", node.id)
+        self.kv("cluster", "status", "--wait-healthy")
+        leader.stop()
+        for path in Path(leader.data).glob("shard-0.db*"):
+            path.unlink()
+        for path in other.glob("shard-0.db*"):
+            shutil.copy(path, leader.data)
+        cluster.start()
+        cluster.wait_settled()
+        self.assertEqual(leader.call("GET", "key"), b"other history")
+
+        with leader.client() as client:
+            for _ in range(600):
+                client.call("INCR", "counter")
         expect_remedy(self, cluster, "replicas_diverged")
-        self.replace(reader)
-        reader.start()
+        wait_for(lambda: not leader.led_shards(), "the diverged leader to yield")
+        self.assertIsNone(leader.call("GET", "key"))
+        mismatches = [node.info("cluster")["digest_mismatches"] != "0" for node in cluster.nodes]
+        self.assertEqual(mismatches, [True, False, False])
+        self.replace(leader)
+        leader.start()
 
     def renew(self, cluster):
         for path in Path(cluster.certificate("")).glob("node-*"):

@@ -74,7 +74,7 @@ void say(enum say_level level, const char *event, const char *format, ...) {
     if (level <= SAY_INFO) {
         cover(event);
     }
-    if (strncmp(event, "replicas differ", 15) == 0) {
+    if (strstr(event, "digest differs") != NULL || strncmp(event, "replicas differ", 15) == 0) {
         sim_fail("DIGEST host %u says: %s %s", host, event, text);
     }
 }

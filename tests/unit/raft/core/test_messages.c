@@ -56,6 +56,11 @@ static struct raft_wire example(enum raft_message_kind kind) {
         wire.probe_ack.wall_ms = 2000;
         wire.probe_ack.anchored = true;
         return wire;
+    case PEER_MESSAGE_CONFLICT:
+        wire.conflict.leader_term = 10;
+        wire.conflict.index = 41;
+        wire.conflict.is_from_leader = true;
+        return wire;
     }
     return wire;
 }
@@ -104,6 +109,26 @@ TEST(fields_arrive) {
     assert_int_equal(decoded.append.entries[2].term, 9);
     assert_int_equal(decoded.append.entries[2].kind, LOG_ENTRY_CHANGE);
     buffer_free(&header);
+}
+
+TEST(a_reference_is_optional) {
+    for (unsigned kind = PEER_MESSAGE_APPEND; kind <= PEER_MESSAGE_RAFT_LAST; kind++) {
+        struct raft_wire wire = example((enum raft_message_kind)kind);
+        struct raft_wire decoded;
+        struct buffer header = {0};
+        wire.reference = (struct raft_entry_id){.index = 41, .term = 6, .fingerprint = 1234};
+        raft_wire_encode(&header, &wire);
+        assert_true(raft_wire_decode((uint8_t)kind, buffer_slice(&header), &decoded));
+        bool is_sent = raft_wire_may_have_reference((uint8_t)kind);
+        assert_int_equal(decoded.reference.index, is_sent ? 41 : 0);
+        assert_int_equal(decoded.reference.term, is_sent ? 6 : 0);
+        assert_int_equal(decoded.reference.fingerprint, is_sent ? 1234 : 0);
+        header.size--;
+        assert_false(raft_wire_decode((uint8_t)kind, buffer_slice(&header), &decoded));
+        buffer_free(&header);
+        wire.reference.term = 0;
+        assert_int_equal(decodes(&wire), !is_sent);
+    }
 }
 
 TEST(every_other_length_is_refused) {

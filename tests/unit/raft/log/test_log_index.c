@@ -165,15 +165,23 @@ TEST(restored_entries_have_to_be_placed) {
     assert_true(log_index_restore(index, 0, &restored));
     assert_int_equal(log_index_first_missing(index, 0), 10);
     assert_int_equal(log_index_first_missing(index, 1), 0);
-    assert_true(log_index_replay_relocation(index, 0, 11, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replay_relocation(index, 0, 11, 3, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replay_relocation(index, 0, 9, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replay_relocation(index, 0, 5001, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_true(log_index_replay_relocation(index, 0, 10, 2, LOG_ENTRY_COMMAND, 5, at(1, 2)));
+    assert_true(log_index_replay_relocation(index, 0, 11, 2, LOG_ENTRY_COMMAND, slice_of("value"),
+                                            at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 11, 3, LOG_ENTRY_COMMAND, slice_of("value"),
+                                             at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 9, 2, LOG_ENTRY_COMMAND, slice_of("value"),
+                                             at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 5001, 2, LOG_ENTRY_COMMAND,
+                                             slice_of("value"), at(1, 1)));
+    assert_true(log_index_replay_relocation(index, 0, 10, 2, LOG_ENTRY_COMMAND, slice_of("value"),
+                                            at(1, 2)));
     assert_int_equal(log_index_first_missing(index, 0), 12);
-    assert_false(log_index_replay_append(index, 0, 5002, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
-    assert_false(log_index_replay_append(index, 0, 9, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
-    assert_true(log_index_replay_append(index, 0, 12, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
+    assert_false(
+        log_index_replay_append(index, 0, 5002, 3, LOG_ENTRY_COMMAND, slice_of("value"), at(1, 3)));
+    assert_false(
+        log_index_replay_append(index, 0, 9, 3, LOG_ENTRY_COMMAND, slice_of("value"), at(1, 3)));
+    assert_true(
+        log_index_replay_append(index, 0, 12, 3, LOG_ENTRY_COMMAND, slice_of("value"), at(1, 3)));
     assert_int_equal(log_index_state(index, 0).last, 12);
     assert_int_equal(log_index_first_missing(index, 0), 0);
     assert_int_equal(log_index_oldest_live_total(index), 3);

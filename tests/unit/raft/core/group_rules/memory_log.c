@@ -1,6 +1,7 @@
 #include "tests/unit/raft/core/group_rules/memory_log.h"
 
 #include "base/assert.h"
+#include "raft/log/fingerprint.h"
 
 static void queue_write(struct log *log, struct log_request *request) {
     ASSERT(log->n_queued - log->n_completed < LOG_WRITES);
@@ -41,6 +42,15 @@ bool log_lookup(const struct log *log, unsigned group, uint64_t index, uint64_t 
     *term = index < state.first ? state.base_term : log->memory.entries[index].term;
     *kind = index < state.first ? 0 : log->memory.entries[index].kind;
     return true;
+}
+
+uint16_t log_fingerprint(const struct log *log, unsigned group, uint64_t index) {
+    struct log_group_state state = log_state(log, group);
+    if (index < state.first || index > state.last) {
+        return LOG_FINGERPRINT_UNKNOWN;
+    }
+    const struct log_entry *entry = &log->memory.entries[index];
+    return log_entry_fingerprint(entry->kind, payload_slice(entry->payload));
 }
 
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry) {

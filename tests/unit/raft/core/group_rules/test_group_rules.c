@@ -228,6 +228,9 @@ static bool on_send(void *data, uint64_t to, enum peer_priority priority,
         RULE(wire.term == store.disk.state.term && wire.term == store.memory.state.term);
         RULE(wire.term == wire.probe_ack.round); /* see send_probe() */
         break;
+    case PEER_MESSAGE_CONFLICT:
+        require(false, "logs conflict only if a node went back in time", __LINE__);
+        break;
     }
     return !one_in(16);
 }
