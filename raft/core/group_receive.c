@@ -521,8 +521,10 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         peer_message_release(message);
         return false;
     }
-    if ((group->options.reads_only && is_for_voters(wire->kind)) ||
-        group_ignores_for_conflict(group, from, wire)) {
+    if (group->options.reads_only && is_for_voters(wire->kind)) {
+        return true;
+    }
+    if (group_ignores_for_conflict(group, from, wire)) {
         return true;
     }
     switch ((enum raft_message_kind)wire->kind) {
