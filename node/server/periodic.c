@@ -138,7 +138,7 @@ void server_on_tick(struct server *server) {
     if (server->local.is_started) {
         fitness_extend_probation(server->fitness, server->crash_loop.until_ms);
         digests_tick(server->digests, now_ms);
-        fitness_tick(server->fitness, now_ms, digests_mismatches(server->digests) > 0);
+        fitness_tick(server->fitness, now_ms, digests_are_outvoted(server->digests));
     }
     if (server->local.is_started && !server->local.is_stopping) {
         splitter_update(server->splitter, now_ms);

@@ -23,6 +23,7 @@ struct dispute {
     struct job_digest own; /* The index stays set afterwards, so that it is disputed only once. */
     struct opinion opponent;
     bool opponent_leads;
+    bool opponent_knows; /* It has sent a request or a reply. */
     uint64_t began_ms;
     uint64_t requested_ms;
     unsigned n_opinions;
@@ -34,6 +35,7 @@ struct digests {
     struct shards *shards;
     struct registry *registry;
     uint64_t mismatches;
+    bool is_outvoted;
     struct job_digest own[LIMIT_SHARDS][RETAINED_DIGESTS];
     struct leader_digest leader[LIMIT_SHARDS][RETAINED_DIGESTS];
     struct shard_set disputed;
@@ -51,6 +53,10 @@ struct digests *digests_new(const struct local_node *local, struct shards *shard
 
 uint64_t digests_mismatches(const struct digests *digests) {
     return digests->mismatches;
+}
+
+bool digests_are_outvoted(const struct digests *digests) {
+    return digests->is_outvoted;
 }
 
 static unsigned digest_slot(uint64_t index) {
@@ -84,22 +90,25 @@ static void send_to_replicas(const struct digests *digests, unsigned shard,
 
 /* ---- disputes ---- */
 
-static void blame_self(struct digests *digests, unsigned shard) {
-    static const char advice[] = "keep all data directories, replace the node that differs from "
-                                 "the others (docs/runbook.md), and report a bug";
+static void report_mismatch(struct digests *digests, unsigned shard, bool is_outvoted) {
     const struct dispute *dispute = &digests->disputes[shard];
     digests->mismatches++;
+    digests->is_outvoted |= is_outvoted;
     registry_request_report(digests->registry);
-    if (dispute->opponent_leads) {
-        say_error("replicas differ: this replica's digest does not match the leader's; rebuild one "
-                  "of the two nodes from its peers",
-                  "shard=%u index=%" PRIu64 " own=%" PRIx64 " leader=%" PRIx64 " detail=%s", shard,
-                  dispute->own.index, dispute->own.digest, dispute->opponent.digest, advice);
-    } else {
-        say_error("replicas differ: this replica's digest does not match the other voters'",
-                  "shard=%u index=%" PRIu64 " own=%" PRIx64 " other=%" PRIx64 " detail=%s", shard,
-                  dispute->own.index, dispute->own.digest, dispute->opponent.digest, advice);
+    if (is_outvoted) {
+        say_error(
+            "replicas differ: this replica's digest does not match that of a quorum",
+            "shard=%u index=%" PRIu64 " own=%" PRIx64 " other=%" PRIx64 " detail=%s", shard,
+            dispute->own.index, dispute->own.digest, dispute->opponent.digest,
+            "keep all data directories, replace this node (docs/runbook.md), and report a bug");
+        return;
     }
+    say_error("replicas differ: this replica's digest does not match the leader's; rebuild one of "
+              "the two nodes from its peers",
+              "shard=%u index=%" PRIu64 " own=%" PRIx64 " leader=%" PRIx64 " detail=%s", shard,
+              dispute->own.index, dispute->own.digest, dispute->opponent.digest,
+              "keep all data directories, replace the node that differs from the others "
+              "(docs/runbook.md), and report a bug");
 }
 
 static const struct opinion *opinion_of(const struct dispute *dispute, uint64_t node) {
@@ -111,29 +120,32 @@ static const struct opinion *opinion_of(const struct dispute *dispute, uint64_t 
     return NULL;
 }
 
-/* If too few voters answer, the leader's digest counts as the correct one, so that at least one of
- * the two nodes reports the difference. */
-static void decide(struct digests *digests, unsigned shard, bool has_timed_out) {
-    const struct dispute *dispute = &digests->disputes[shard];
+static bool has_quorum(const struct digests *digests, unsigned shard, uint64_t digest) {
     uint64_t voters[LIMIT_NODES];
     unsigned n_voters = group_voters(shards_group(digests->shards, shard), voters);
-    unsigned n_agreeing = 0;
-    unsigned n_differing = 0;
+    unsigned n = 0;
     for (unsigned i = 0; i < n_voters; i++) {
-        const struct opinion *opinion = opinion_of(dispute, voters[i]);
-        n_agreeing += opinion != NULL && opinion->digest == dispute->own.digest;
-        n_differing += opinion != NULL && opinion->digest != dispute->own.digest;
+        const struct opinion *opinion = opinion_of(&digests->disputes[shard], voters[i]);
+        n += opinion != NULL && opinion->digest == digest;
     }
-    if (quorum_is_reached(n_agreeing, n_voters)) {
+    return quorum_is_reached(n, n_voters);
+}
+
+/* Some node must report every difference. The follower does so if no digest has a quorum in time,
+ * and also if the leader has not answered, because it may run a release that knows no disputes. */
+static void decide(struct digests *digests, unsigned shard, bool has_timed_out) {
+    const struct dispute *dispute = &digests->disputes[shard];
+    if (has_quorum(digests, shard, dispute->opponent.digest)) {
+        report_mismatch(digests, shard, true);
+    } else if (has_quorum(digests, shard, dispute->own.digest) && dispute->opponent_knows) {
         say_warn("a peer's digest differs from that of the quorum",
                  "shard=%u node=%" PRIu64 " index=%" PRIu64 " detail=%s", shard,
                  dispute->opponent.node, dispute->own.index,
                  "this replica is correct; see that node's log and docs/runbook.md");
-    } else if (!quorum_is_reached(n_voters - n_differing, n_voters) ||
-               (has_timed_out && dispute->opponent_leads)) {
-        blame_self(digests, shard);
     } else if (!has_timed_out) {
         return;
+    } else if (dispute->opponent_leads) {
+        report_mismatch(digests, shard, false);
     }
     shard_set_remove(&digests->disputed, shard);
 }
@@ -145,8 +157,8 @@ static void add_opinion(struct dispute *dispute, struct opinion opinion) {
 }
 
 /* The request also tells the other replicas of the difference. */
-static void compare(struct digests *digests, unsigned shard, uint64_t node,
-                    struct job_digest other) {
+static void compare(struct digests *digests, unsigned shard, uint64_t node, struct job_digest other,
+                    bool is_announced) {
     const struct job_digest own = digests->own[shard][digest_slot(other.index)];
     struct dispute *dispute = &digests->disputes[shard];
     if (own.index == 0 || own.index != other.index || own.digest == other.digest ||
@@ -156,8 +168,8 @@ static void compare(struct digests *digests, unsigned shard, uint64_t node,
     uint64_t now_ms = clock_monotonic_ms();
     *dispute = (struct dispute){.own = own,
                                 .opponent = {node, other.digest},
-                                .opponent_leads =
-                                    node == group_leader(shards_group(digests->shards, shard)),
+                                .opponent_leads = is_announced,
+                                .opponent_knows = !is_announced,
                                 .began_ms = now_ms,
                                 .requested_ms = now_ms};
     add_opinion(dispute, (struct opinion){digests->local->id, own.digest});
@@ -186,7 +198,7 @@ void digests_on_applied(struct digests *digests, unsigned shard, struct job_dige
     unsigned slot = digest_slot(digest.index);
     const struct leader_digest *announced = &digests->leader[shard][slot];
     digests->own[shard][slot] = digest;
-    compare(digests, shard, announced->node, announced->digest);
+    compare(digests, shard, announced->node, announced->digest, true);
     if (shards_is_leader(digests->shards, shard)) {
         send_to_replicas(digests, shard, digest, PURPOSE_ANNOUNCEMENT);
     }
@@ -214,8 +226,14 @@ void digests_receive(struct digests *digests, uint64_t from, const struct peer_m
     struct dispute *dispute = &digests->disputes[shard];
     if (shard_set_has(&digests->disputed, shard) && dispute->own.index == digest.index) {
         add_opinion(dispute, (struct opinion){from, digest.digest});
+        if (purpose == PURPOSE_ANNOUNCEMENT && digest.digest != dispute->own.digest) {
+            dispute->opponent = (struct opinion){from, digest.digest};
+            dispute->opponent_leads = true;
+        }
+        dispute->opponent_knows |=
+            from == dispute->opponent.node && purpose != PURPOSE_ANNOUNCEMENT;
         decide(digests, shard, false);
     } else {
-        compare(digests, shard, from, digest);
+        compare(digests, shard, from, digest, purpose == PURPOSE_ANNOUNCEMENT);
     }
 }

@@ -2,7 +2,7 @@
  *
  * Leaders send the digest of their state at regular indexes, and followers compare it with their
  * own, whichever is known first. A difference starts a *dispute*, in which a replica asks the other
- * voters for their digests. It counts a mismatch only if its own digest lacks a quorum. */
+ * voters for their digests. A replica whose digest a quorum confirms counts no mismatch. */
 #pragma once
 
 #include "node/cluster/state/registry.h"
@@ -18,3 +18,5 @@ void digests_receive(struct digests *digests, uint64_t from, const struct peer_m
 /* Repeats requests, and ends disputes that too few voters can decide. Call this on every tick. */
 void digests_tick(struct digests *digests, uint64_t now_ms);
 uint64_t digests_mismatches(const struct digests *digests);
+/* Whether a quorum has had another digest than a replica of this process. */
+bool digests_are_outvoted(const struct digests *digests);

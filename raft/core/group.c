@@ -569,6 +569,20 @@ static void note_lost_election(struct group *group) {
     }
 }
 
+/* libraft makes a sole voter the leader of its current term. If it has learned that term from
+ * another node, such as a replica that a recovery has superseded, the term may have a leader. */
+static void leave_foreign_term(struct group *group) {
+    uint64_t voters[LIMIT_NODES];
+    uint64_t self = group->options.self;
+    if (libraft_state(&group->raft) == RAFT_FOLLOWER && group_may_campaign(group) &&
+        !group->installing && raft_voted_for(&group->raft) != self &&
+        group_voters(group, voters) == 1 && voters[0] == self) {
+        libraft_begin_own_term(&group->raft);
+        group_write_vote(group, group_term(group), self);
+        group->due.role = true;
+    }
+}
+
 void group_campaign_at_start(struct group *group, uint64_t now_ms) {
     group_set_now(group, now_ms);
     group->campaign_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
@@ -607,6 +621,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
         } else if (libraft_state(&group->raft) == RAFT_LEADER) {
             libraft_defer_quorum_check(&group->raft, group->now_ms, group->heard_until_ms);
         }
+        leave_foreign_term(group);
         group_step(group, &event);
         if (lost) {
             note_lost_election(group);

@@ -69,7 +69,7 @@ enum group_event_kind {
      * being sent. */
     GROUP_SNAPSHOT_NEEDED,
     GROUP_CONFLICT, /* The log conflicts with that of `node` at `index`; see group_conflicts.c. */
-    GROUP_DIVERGED  /* So it does, and `node` leads a quorum. The replica must stop serving. */
+    GROUP_DIVERGED  /* Likewise, but `node` is a leader with a quorum. The replica must stop. */
 };
 
 struct group_event {

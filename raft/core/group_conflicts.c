@@ -2,14 +2,15 @@
  * return to earlier copies of their disks, and then use the same terms and indexes again.
  *
  * Two logs *conflict* if they have different entries at the same term and index, or if a leader
- * lacks an entry that a follower has committed. The two nodes then ignore each other for the rest
- * of that leader's term. A conflict does not show which side is the minority, so only a leader that
- * still has a quorum afterwards declares the follower *diverged*. */
+ * lacks an entry that a follower has committed. The leader then stops replicating to that follower
+ * for the rest of its term. A conflict does not show which side is the minority, so only a leader
+ * that still has a quorum afterwards declares the follower *diverged*.
+ *
+ * That also requires two entries that were compared. A leader whose log merely ends too early may
+ * be a replica that a forced recovery has superseded, and the follower may be the recovered one. */
 #include "raft/core/group_internal.h"
 #include "raft/core/quorum.h"
 #include "raft/log/fingerprint.h"
-
-enum conflict_sender { FROM_FOLLOWER, FROM_LEADER, FROM_LEADER_WITH_QUORUM };
 
 /* ---- comparing entries ---- */
 
@@ -87,12 +88,11 @@ struct raft_entry_id group_reference_for(const struct group *group, uint64_t to,
 
 /* The leader's next heartbeat causes another attempt. */
 static void send_conflict(struct group *group, uint64_t to, struct group_conflict conflict,
-                          enum conflict_sender sender) {
+                          bool has_diverged) {
     struct raft_wire wire = {.kind = PEER_MESSAGE_CONFLICT};
     wire.conflict.leader_term = conflict.term;
     wire.conflict.index = conflict.index;
-    wire.conflict.is_from_leader = sender != FROM_FOLLOWER;
-    wire.conflict.has_quorum = sender == FROM_LEADER_WITH_QUORUM;
+    wire.conflict.has_diverged = has_diverged;
     if (group->votes_pending == 0 && peer_compares_entries(group, to)) {
         group_send_wire(group, to, &wire);
     }
@@ -110,24 +110,18 @@ static bool is_refused_leader(const struct group *group, uint64_t node, uint64_t
     return group->refused_leader == node && group->refusal.term == term;
 }
 
-static void refuse_leader(struct group *group, uint64_t node, struct group_conflict conflict) {
-    if (!is_refused_leader(group, node, conflict.term)) {
-        group->refused_leader = node;
-        group->refusal = conflict;
-        report(group, GROUP_CONFLICT, node, conflict.index);
-    }
-}
-
 bool group_refuses_append(struct group *group, uint64_t from, const struct raft_wire *wire,
                           const struct peer_message *message) {
     uint64_t index = find_conflict(group, wire, message);
-    if (index != 0) {
-        refuse_leader(group, from, (struct group_conflict){.term = wire->term, .index = index});
+    if (index != 0 && !is_refused_leader(group, from, wire->term)) {
+        group->refused_leader = from;
+        group->refusal = (struct group_conflict){.term = wire->term, .index = index};
+        report(group, GROUP_CONFLICT, from, index);
     }
     if (!is_refused_leader(group, from, wire->term)) {
         return false;
     }
-    send_conflict(group, from, group->refusal, FROM_FOLLOWER);
+    send_conflict(group, from, group->refusal, false);
     return true;
 }
 
@@ -139,12 +133,16 @@ static bool leads_in(const struct group *group, uint64_t term) {
 
 static void note_conflict(struct group *group, uint64_t node, uint64_t index) {
     struct group_peer *peer = group_peer_of(group, node);
-    if (peer != NULL && !leads_in(group, peer->conflict.term)) {
-        peer->conflict = (struct group_conflict){.term = group_term(group), .index = index};
-        peer->conflict_ms = group->now_ms;
-        group_forget_peer(peer);
-        report(group, GROUP_CONFLICT, node, index);
+    bool is_compared = index <= group_last_index(group);
+    if (peer == NULL ||
+        (group_has_conflict_with(group, peer) && (peer->conflict_is_compared || !is_compared))) {
+        return;
     }
+    peer->conflict = (struct group_conflict){.term = group_term(group), .index = index};
+    peer->conflict_is_compared = is_compared;
+    peer->conflict_ms = group->now_ms;
+    group_forget_peer(peer);
+    report(group, GROUP_CONFLICT, node, index);
 }
 
 /* A leader that was itself restored with its memory may believe that it has a quorum, so only
@@ -170,28 +168,25 @@ bool group_has_conflict_with(const struct group *group, const struct group_peer 
 }
 
 void group_announce_conflict(struct group *group, const struct group_peer *peer) {
-    bool has_quorum = has_quorum_since(group, peer->conflict_ms);
-    send_conflict(group, peer->id, peer->conflict,
-                  has_quorum ? FROM_LEADER_WITH_QUORUM : FROM_LEADER);
+    if (peer->conflict_is_compared && has_quorum_since(group, peer->conflict_ms)) {
+        send_conflict(group, peer->id, peer->conflict, true);
+    }
 }
 
 /* ---- receiving ---- */
 
 void group_receive_conflict(struct group *group, uint64_t from, const struct raft_wire *wire) {
-    const struct group_conflict conflict = {.term = wire->conflict.leader_term,
-                                            .index = wire->conflict.index};
-    if (!wire->conflict.is_from_leader && leads_in(group, conflict.term)) {
-        note_conflict(group, from, conflict.index);
+    uint64_t term = wire->conflict.leader_term;
+    uint64_t index = wire->conflict.index;
+    if (!wire->conflict.has_diverged) {
+        if (leads_in(group, term)) {
+            note_conflict(group, from, index);
+        }
         return;
     }
-    /* The message may be meant for a log that this replica has discarded since. */
-    if (!wire->conflict.is_from_leader || conflict.term < group_term(group) ||
-        conflict.index > group_last_index(group)) {
-        return;
-    }
-    refuse_leader(group, from, conflict);
-    if (wire->conflict.has_quorum) {
-        report(group, GROUP_DIVERGED, from, conflict.index);
+    /* The message may be meant for a log that this replica has discarded or replaced since. */
+    if (term >= group_term(group) && own_entry(group, index).term != 0) {
+        report(group, GROUP_DIVERGED, from, index);
     }
 }
 

@@ -78,6 +78,12 @@ int libraft_start(struct raft *raft, const struct raft_event *event, struct raft
     return rv;
 }
 
+void libraft_begin_own_term(struct raft *raft) {
+    raft->current_term++;
+    raft->voted_for = raft->id;
+    libraft_forget_leader(raft);
+}
+
 void libraft_require_pre_vote(struct raft *raft) {
     raft->candidate_state.in_pre_vote = true;
     raft->candidate_state.disrupt_leader = false;

@@ -53,6 +53,8 @@ int libraft_step_as_non_member(struct raft *raft, struct raft_event *event,
 /* Steps RAFT_START, always as a follower. libraft formats the range of the log into a buffer that
  * long terms and indexes overflow. It skips that in term 0, so the term is set afterwards. */
 int libraft_start(struct raft *raft, const struct raft_event *event, struct raft_update *update);
+/* Moves a follower to the next term, in which it has voted for itself. The caller saves both. */
+void libraft_begin_own_term(struct raft *raft);
 /* Forces a new pre-vote. libraft repeats a failed election without one, so an isolated candidate
  * would keep raising its term and depose the leader when it reconnects. */
 void libraft_require_pre_vote(struct raft *raft);

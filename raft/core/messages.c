@@ -67,8 +67,7 @@ static void encode_body(struct buffer *out, const struct raft_wire *wire) {
     case PEER_MESSAGE_CONFLICT:
         buffer_put_u64(out, wire->conflict.leader_term);
         buffer_put_u64(out, wire->conflict.index);
-        buffer_put_u8(out,
-                      pack_two_flags(wire->conflict.is_from_leader, wire->conflict.has_quorum));
+        buffer_put_u8(out, wire->conflict.has_diverged);
         return;
     }
     ASSERT(false && "unknown Raft message type");
@@ -139,6 +138,14 @@ static bool decode_probe_ack(struct reader *reader, struct raft_wire *wire) {
            wire->probe_ack.host_wall_ms <= INT64_MAX;
 }
 
+static bool decode_conflict(struct reader *reader, struct raft_wire *wire) {
+    wire->conflict.leader_term = reader_u64(reader);
+    wire->conflict.index = reader_u64(reader);
+    uint8_t has_diverged = reader_u8(reader);
+    wire->conflict.has_diverged = has_diverged == 1;
+    return has_diverged <= 1 && wire->conflict.leader_term > 0 && wire->conflict.index > 0;
+}
+
 static bool decode_body(struct reader *reader, struct raft_wire *wire) {
     switch ((enum raft_message_kind)wire->kind) {
     case PEER_MESSAGE_APPEND:
@@ -169,10 +176,7 @@ static bool decode_body(struct reader *reader, struct raft_wire *wire) {
     case PEER_MESSAGE_PROBE_ACK:
         return decode_probe_ack(reader, wire);
     case PEER_MESSAGE_CONFLICT:
-        wire->conflict.leader_term = reader_u64(reader);
-        wire->conflict.index = reader_u64(reader);
-        return decode_bits(reader, &wire->conflict.is_from_leader, &wire->conflict.has_quorum) &&
-               wire->conflict.leader_term > 0 && wire->conflict.index > 0;
+        return decode_conflict(reader, wire);
     }
     return false;
 }

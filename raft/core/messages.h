@@ -15,7 +15,8 @@
  *   PROBE          u64 round: is the sender still leader of its term?
  *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored,
  *                  2 followed by u64 uncorrected wall clock in ms; from feature level 5 on)
- *   CONFLICT       u64 leader's term, u64 index, u8 bits (1 from the leader, 2 it has a quorum)
+ *   CONFLICT       u64 leader's term, u64 index, u8 1 from a leader (the follower has diverged), or
+ *                  0 from a follower (it refuses that leader)
  *
  * From PEER_REVISION_CONFLICTS on, CONFLICT exists, and three types may end with a *reference* to
  * an entry: u64 index, u64 term, u16 fingerprint. In an APPEND, that is the previous entry. In an
@@ -123,8 +124,7 @@ struct raft_wire {
         struct {
             uint64_t leader_term;
             uint64_t index;
-            bool is_from_leader;
-            bool has_quorum;
+            bool has_diverged;
         } conflict;
     };
 };

@@ -15,7 +15,7 @@ enum fitness_fault {
     FITNESS_DISK_LOW = 4,
     FITNESS_APPLY_STALLED = 8, /* This fault concerns one shard, at its leader. */
     FITNESS_DISK_STALLED = 16,
-    FITNESS_DIVERGED = 32 /* The digest of a replica lacks a quorum. */
+    FITNESS_DIVERGED = 32 /* A quorum has another digest than a replica of the node. */
 };
 
 struct fitness_link {

@@ -8,7 +8,7 @@
 enum { LOG_INTERVAL_MS = 10000 };
 
 /* The body: u64 cluster ID, u32 shard, u64 leader, u64 index. An offline recovery assigns a new
- * cluster ID, which makes the file void. */
+ * cluster ID, which invalidates the file. */
 static const char file_name[] = "diverged";
 static const char magic[] = "IKVDIVRG";
 
@@ -16,9 +16,9 @@ static enum error_code describe(unsigned shard, uint64_t leader, uint64_t index,
                                 struct error *error) {
     return error_set(error, ERROR_MISMATCH,
                      "shard %u: this node's log has diverged from that of leader %" PRIu64
-                     " and its quorum at entry %" PRIu64 ", because nodes went back in time, as "
-                     "after a restore of VM snapshots; keep this data directory, and replace the "
-                     "node (docs/runbook.md)",
+                     " and its quorum at entry %" PRIu64
+                     "; nodes have probably gone back in time, as after a restore of VM snapshots; "
+                     "keep this data directory, and replace the node (docs/runbook.md)",
                      shard, leader, index);
 }
 

@@ -16,6 +16,7 @@ struct replica {
     struct group *group; /* NULL while the node is down */
     struct log log;
     bool has_diverged;
+    struct payload *recovered_config; /* NULL unless a forced recovery has replaced its state */
     /* The entries that its state machine has applied. */
     uint64_t applied;
     struct log_entry state[IMAGE_ENTRIES];
@@ -32,6 +33,8 @@ struct packet {
     unsigned n_attachments;
     struct payload *attachments[RAFT_APPEND_ENTRIES_MAX];
 };
+
+static const char *const addresses[VOTERS] = {"a:1", "b:1", "c:1"};
 
 static struct {
     struct prng prng;
@@ -116,9 +119,11 @@ static void start_replica(struct replica *replica) {
         memory_log_sync_all(&replica->log);
     }
     uint64_t applied = replica->applied_at_start = replica->applied;
+    bool is_recovered = replica->recovered_config != NULL;
+    struct slice config = payload_slice(is_recovered ? replica->recovered_config : world.config);
     assert_int_equal(group_start(replica->group, world.now_ms, applied,
-                                 replica->state[applied].term, applied > 0,
-                                 applied > 0 ? payload_slice(world.config) : slice_of(""), &error),
+                                 replica->state[applied].term, is_recovered ? applied : applied > 0,
+                                 applied > 0 ? config : slice_of(""), &error),
                      ERROR_NONE);
 }
 
@@ -204,7 +209,9 @@ static void step_replica(struct replica *replica, bool is_busy) {
         stop_replica(replica);
         return;
     }
-    apply_and_check(replica);
+    if (replica->recovered_config == NULL) {
+        apply_and_check(replica);
+    }
     if (is_busy && group_role(replica->group) == GROUP_LEADER) {
         if (chance(16)) {
             propose(replica);
@@ -245,7 +252,6 @@ static void stop_all(void) {
 }
 
 static void begin_world(unsigned run) {
-    static const char *const addresses[VOTERS] = {"a:1", "b:1", "c:1"};
     struct group_server servers[VOTERS];
     memset(&world, 0, sizeof world);
     prng_seed(&world.prng, run);
@@ -326,4 +332,35 @@ TEST(after_any_restore_a_majority_serves_one_history) {
         n_runs_with_divergence += n_diverged;
     }
     assert_true(n_runs_with_divergence > RUNS / 20);
+}
+
+/* Until they have installed its snapshot, the other replicas are a quorum of the old voters. */
+TEST(superseded_replicas_neither_stop_nor_depose_a_recovered_one) {
+    enum { RECOVERY_INDEX = 100 };
+    struct group_server servers[VOTERS];
+    for (unsigned i = 0; i < VOTERS; i++) {
+        servers[i] = (struct group_server){.id = i + 1, .address = addresses[i], .voter = i == 0};
+    }
+    for (unsigned run = 0; run < RUNS / 10; run++) {
+        begin_world(run);
+        struct replica *recovered = &world.replicas[0];
+        stop_replica(recovered);
+        run_for(10 * (uint64_t)TIMEOUT_MS, false);
+        /* The others reach a later term than the one in which the recovered replica starts. */
+        uint64_t term = recovered->log.memory.state.term;
+        while (group_term(world.replicas[1].group) < term + 3) {
+            run_briefly();
+        }
+        recovered->recovered_config = group_encode_config(servers, VOTERS);
+        recovered->applied = RECOVERY_INDEX;
+        recovered->state[RECOVERY_INDEX].term = term;
+        start_replica(recovered);
+        run_for(30 * (uint64_t)TIMEOUT_MS, false);
+        for (unsigned i = 0; i < VOTERS; i++) {
+            assert_false(world.replicas[i].has_diverged);
+            assert_int_equal(group_leader(world.replicas[i].group), recovered->id);
+        }
+        payload_unref(recovered->recovered_config);
+        end_world();
+    }
 }
