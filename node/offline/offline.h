@@ -24,7 +24,8 @@ struct undo_request {
 };
 
 /* Writes the keys that a clear has deleted and that no client has changed since, like
- * offline_restore_project(). Their TTLs count from the marker. */
+ * offline_restore_project(). Their TTLs count from the marker. A line with the time of the clear
+ * precedes them, which selects the same clear in another request. */
 int offline_undo_clear(const struct source_request *selection, const char *project,
                        const struct undo_request *request, const struct config *config);
 

@@ -1,6 +1,7 @@
 /* The offline half of `invoke-kv project undo-clear`. A first replay finds the clear and the keys
  * that have changed since (clear_search.h). A second one stops just before the clear, and the other
  * keys of that state are exported. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -231,6 +232,11 @@ static enum error_code export_deleted_keys(struct undo *undo, struct error *erro
                                     .selects = selects_key,
                                     .data = undo};
     unsigned shard = 0;
+    char time[UNTIL_TEXT_SIZE];
+    until_format(time, undo->search.chosen.wall_ms);
+    if (printf("%s\n", time) < 0 || fflush(stdout) != 0) {
+        return error_set_errno(error, errno, "cannot write to standard output");
+    }
     enum error_code code = fetch_and_replay(undo, &observer, &shard, error);
     if (code == ERROR_NONE && manifest->shards[shard].index != undo->search.chosen.index) {
         code = error_set(error, ERROR_MISSING,

@@ -18,7 +18,7 @@
 #include "client/cli/transfer/import_limits.h"
 #include "os/clock.h"
 
-enum { WAIT_DEFAULT_S = 60, WAIT_MAX_S = 86400 };
+enum { WAIT_DEFAULT_S = 60, WAIT_MAX_S = 86400, TIME_TEXT_SIZE = 64 };
 
 struct undo {
     struct cli *cli;
@@ -27,7 +27,9 @@ struct undo {
     uint64_t wait_s;
     uint64_t marker;
     int64_t marker_ms; /* this host's time at the marker, from which the keys' TTLs count */
+    char cleared_at[TIME_TEXT_SIZE];
     struct restored_keys keys;
+    uint64_t n_keys;
 };
 
 static int parse_options(struct undo *undo) {
@@ -58,9 +60,8 @@ static int log_marker(struct undo *undo) {
     return code;
 }
 
-static int fetch_keys(struct undo *undo) {
+static int run_search(struct undo *undo, const char *at) {
     const struct arguments *arguments = undo->arguments;
-    const char *at = argument_option(arguments, "at");
     struct buffer request = {0};
     pid_t child = -1;
     buffer_printf(&request, "%" PRIu64 ",%" PRIu64 ",%s", undo->marker, undo->wait_s,
@@ -131,13 +132,13 @@ static int store_keys(const struct undo *undo) {
 
 /* A project with an eviction policy would make room by deleting the writes since the clear. The
  * file's size only approximates what the keys are charged, so the estimate is generous. */
-static int check_space(const struct undo *undo, uint64_t n_keys) {
+static int check_space(const struct undo *undo) {
     enum { SIZE_FACTOR = 2, BYTES_PER_KEY = 64 };
     struct import_limits limits = {.cli = undo->cli};
     struct project_space space;
     struct stat file;
     int code = import_limits_get_space(&limits, undo->cli->project, &space);
-    if (code != EXIT_OK || n_keys == 0 || space.evicting_databases == 0) {
+    if (code != EXIT_OK || undo->n_keys == 0 || space.evicting_databases == 0) {
         return code;
     }
     if (fstat(undo->keys.file, &file) != 0) {
@@ -145,7 +146,7 @@ static int check_space(const struct undo *undo, uint64_t n_keys) {
                         strerror(errno));
     }
     uint64_t needed =
-        space.used_bytes + SIZE_FACTOR * (uint64_t)file.st_size + BYTES_PER_KEY * n_keys;
+        space.used_bytes + SIZE_FACTOR * (uint64_t)file.st_size + BYTES_PER_KEY * undo->n_keys;
     return needed <= space.quota_bytes
                ? EXIT_OK
                : cli_fail(undo->cli, EXIT_REFUSED,
@@ -154,25 +155,56 @@ static int check_space(const struct undo *undo, uint64_t n_keys) {
                           needed);
 }
 
-static int confirm_and_store(const struct undo *undo) {
+/* Fetches the keys to restore as of now. `at` selects the clear, and may be NULL. */
+static int fetch_keys(struct undo *undo, const char *at) {
     struct cli *cli = undo->cli;
-    const char *project = undo->arguments->words[1];
-    uint64_t n_before = 0;
-    uint64_t n_keys = 0;
-    int code = restored_keys_count(cli, &undo->keys, &n_keys);
-    code = code == EXIT_OK ? restore_count_live_keys(cli, true, &n_before) : code;
-    code = code == EXIT_OK ? check_space(undo, n_keys) : code;
+    struct restored_keys *keys = &undo->keys;
+    restored_keys_close(keys);
+    int code = restored_keys_open(cli, keys);
+    code = code == EXIT_OK ? log_marker(undo) : code;
+    code = code == EXIT_OK ? run_search(undo, at) : code;
+    if (code == EXIT_OK) {
+        code = restored_keys_take_line(cli, keys, undo->cleared_at, sizeof undo->cleared_at);
+    }
+    code = code == EXIT_OK ? restored_keys_count(cli, keys, &undo->n_keys) : code;
+    return code == EXIT_OK ? check_space(undo) : code;
+}
+
+/* The answer can take any time, and keys that clients delete meanwhile must not come back. */
+static int confirm_and_fetch_again(struct undo *undo) {
+    struct cli *cli = undo->cli;
+    char confirmed[TIME_TEXT_SIZE];
+    int code = cli_confirm(cli, false, "Restore %s into project %s?", COUNTED(undo->n_keys, "key"),
+                           undo->arguments->words[1]);
     if (code != EXIT_OK) {
         return code;
     }
-    cli_note(cli, "project %s has %s now, and up to %" PRIu64 " afterwards", project,
-             COUNTED(n_before, "key"), n_before + n_keys);
+    cli_note(cli, "reading the archive again for the changes since the question");
+    memcpy(confirmed, undo->cleared_at, sizeof confirmed);
+    code = fetch_keys(undo, confirmed);
+    return code != EXIT_OK || strcmp(undo->cleared_at, confirmed) == 0
+               ? code
+               : cli_fail(cli, EXIT_REFUSED,
+                          "the clear at %s can no longer be undone, so nothing was restored",
+                          confirmed);
+}
+
+static int confirm_and_store(struct undo *undo) {
+    struct cli *cli = undo->cli;
+    uint64_t n_before = 0;
+    int code = restore_count_live_keys(cli, true, &n_before);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    cli_note(cli, "project %s has %s now, and up to %" PRIu64 " afterwards",
+             undo->arguments->words[1], COUNTED(n_before, "key"), n_before + undo->n_keys);
     if (argument_option(undo->arguments, "dry-run") != NULL) {
-        report(cli, "restorable", n_keys, 0);
+        report(cli, "restorable", undo->n_keys, 0);
         return EXIT_OK;
     }
-    code = cli_confirm(cli, n_keys == 0 || argument_option(undo->arguments, "yes") != NULL,
-                       "Restore %s into project %s?", COUNTED(n_keys, "key"), project);
+    if (undo->n_keys > 0 && argument_option(undo->arguments, "yes") == NULL) {
+        code = confirm_and_fetch_again(undo);
+    }
     return code == EXIT_OK ? store_keys(undo) : code;
 }
 
@@ -189,9 +221,7 @@ int run_project_undo_clear(struct cli *cli, const struct arguments *arguments) {
                         "this release of the server reports its cluster ID only to an "
                         "administrator: pass --user admin");
     }
-    code = code == EXIT_OK ? restored_keys_open(cli, &undo.keys) : code;
-    code = code == EXIT_OK ? log_marker(&undo) : code;
-    code = code == EXIT_OK ? fetch_keys(&undo) : code;
+    code = code == EXIT_OK ? fetch_keys(&undo, argument_option(arguments, "at")) : code;
     code = code == EXIT_OK ? confirm_and_store(&undo) : code;
     restored_keys_close(&undo.keys);
     return code;

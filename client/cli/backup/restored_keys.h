@@ -3,13 +3,19 @@
  * return an exit code. */
 #pragma once
 
+#include <sys/types.h>
+
 #include "client/cli/cli.h"
 
 struct restored_keys {
-    int file; /* -1 if it is not open */
+    int file;    /* -1 if it is not open */
+    off_t start; /* the offset of the keys */
 };
 
 int restored_keys_open(const struct cli *cli, struct restored_keys *keys);
+/* Reads a line that precedes the keys, without its newline. The other functions then skip it. */
+int restored_keys_take_line(const struct cli *cli, struct restored_keys *keys, char *line,
+                            size_t size);
 int restored_keys_count(const struct cli *cli, const struct restored_keys *keys, uint64_t *n_keys);
 /* Makes the file the standard input, for an import. No question can be asked afterwards. */
 int restored_keys_to_stdin(const struct cli *cli, const struct restored_keys *keys);

@@ -46,6 +46,12 @@ class UndoClearTest(Places, Archives):
         os.chmod(path, 0o755)
         return path
 
+    def after_first_search(self, *commands):
+        client = f"redis-cli -e -p {self.node.port} --user shop --pass any"
+        done = os.path.join(self.folder, "searched")
+        steps = " && ".join(f"{client} {command} >&2" for command in commands)
+        return self.after_search(f"[ ! -e {done} ] || exit 0\n{steps} && touch {done}")
+
     def test_later_writes_and_deletions_are_kept(self):
         self.begin()
         shop = self.shop
@@ -151,6 +157,26 @@ class UndoClearTest(Places, Archives):
         self.assertEqual(result, {"restored": 0, "kept": 3})
         self.assertEqual(self.strings(), {"old": "1", "small": "2", "large": "3"})
         self.assertEqual(self.shop.call("DBSIZE"), 3)
+
+    def test_changes_before_the_answer_are_kept(self):
+        """The second search undoes the confirmed clear, although it is no longer the latest."""
+        self.begin()
+        self.shop.call("SET", "deleted", "before")
+        self.shop.call("FLUSHDB")
+        program = self.after_first_search("DEL deleted", "SET discarded 1", "FLUSHDB")
+        code, shown = self.on_terminal(*self.words(program=program), answer="y\n")
+        self.assertEqual(code, 0, shown)
+        self.assertRegex(shown, r"(?s)Restore 2 keys.*restored: 1 key")
+        self.assertEqual(self.strings(), {"old": "in the backup"})
+
+    def test_a_project_that_is_replaced_before_the_answer_gets_no_keys(self):
+        self.begin()
+        self.shop.call("FLUSHDB")
+        program = self.after_first_search("PROJECT DELETE shop", "SET discarded 1", "FLUSHDB")
+        code, shown = self.on_terminal(*self.words(program=program), answer="y\n")
+        self.assertEqual(code, REFUSED, shown)
+        self.assertIn("can no longer be undone", shown)
+        self.assertEqual(self.node.call("DBSIZE", project="shop"), 0)
 
     def test_an_interrupted_run_can_be_repeated(self):
         self.begin()
