@@ -328,9 +328,13 @@ def step_own_rules(context: Context) -> None:
     host.execute("sh", "-c", "systemctl disable --now nftables; echo >/etc/nftables.conf")
 
 
+def s3_folder(context: Context, port: int) -> str:
+    return os.path.join(context.lab.directory, f"s3-{port}")
+
+
 def s3_store(context: Context, port: int = 9000) -> str:
     """An S3-compatible store on the lab's network: the target for backups."""
-    folder = os.path.join(context.lab.directory, f"s3-{port}")
+    folder = s3_folder(context, port)
     os.makedirs(folder)
     server = os.path.join(ROOT, "tests/integration/harness/s3_server.py")
     command = context.lab.in_hub(

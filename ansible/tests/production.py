@@ -9,12 +9,13 @@ import os
 import re
 import time
 from contextlib import ExitStack
+from pathlib import Path
 
 from application import ADDRESSES, BALANCER, KV_HOST, Application, build
 from context import Context
 from example import Example, check_proc
 from lab import Host, run
-from operators import s3_store
+from operators import s3_folder, s3_store
 from production_restores import drill, undo_clear
 from releases import BACKUP_CONF, NODE_CONF, assert_current_archiver
 from releases import released_package, version_of, wait_until
@@ -22,8 +23,14 @@ from years import create_old_ca
 
 RELEASE = "80b680d4"
 NODES = (1, 2, 3)
+S3_PORT = 9010
 FAULT = re.compile(r"(?:assertion failed|malformed message|replicas differ).*")
 AS_SERVICE_USER = ("runuser", "-u", "invoke-kv", "--")
+
+
+def signing_exemption(example: Example) -> Path:
+    """While this file exists, the store accepts the unsigned headers of the old release."""
+    return Path(s3_folder(example.context, S3_PORT), "allow-unsigned")
 
 
 def deploy(example: Example, package: str) -> None:
@@ -32,7 +39,7 @@ def deploy(example: Example, package: str) -> None:
     example.uncomment("http_listen", "certificate_names", "firewall", "client_sources")
     settings = {
         "invoke_kv_http_sources": [ADDRESSES[BALANCER]],
-        "invoke_kv_backup_target": s3_store(example.context, port=9010),
+        "invoke_kv_backup_target": s3_store(example.context, port=S3_PORT),
         "invoke_kv_backup_key": os.urandom(32).hex(),
         "invoke_kv_backup_access_key": "test:key",
         "invoke_kv_backup_secret_key": "secret",
@@ -41,6 +48,7 @@ def deploy(example: Example, package: str) -> None:
     text = text.replace("client_sources: [", f"client_sources: [{ADDRESSES[BALANCER]}, ")
     text += "".join(f"{name}: {json.dumps(value)}\n" for name, value in settings.items())
     example.variables.write_text(text)
+    signing_exemption(example).touch()
     create_old_ca(example)
     example.play("site.yml", json.dumps({"invoke_kv_package_files": [package]}))
     assert_runs(example.context, package)
@@ -72,6 +80,7 @@ def back_up_restored_cluster(host: Host, old_listing: str) -> None:
 def upgrade(example: Example, _application: Application) -> None:
     example.play("upgrade.yml")
     assert_runs(example.context, example.context.packages[0])
+    signing_exemption(example).unlink()
 
 
 def rotate_ca(example: Example, application: Application) -> None:

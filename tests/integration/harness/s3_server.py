@@ -5,7 +5,10 @@ and that they cover the headers that s3_rules.py requires.
 
 It has the buckets `backups` and `versions`, which keeps them, for the access key test:key with the
 secret `secret`, and says so with a line. Debian has Swift for the system's Python only, so that
-this is a program of its own."""
+this is a program of its own.
+
+Releases up to 2cf15cd1 leave headers unsigned. For them, the file DIRECTORY/allow-unsigned suspends
+the rules on headers for as long as it exists."""
 
 # mypy: ignore-errors
 import os
@@ -61,12 +64,12 @@ def with_memory(app):
     return call
 
 
-def with_signing_rules(app):
+def with_signing_rules(app, directory):
     def call(environ, start_response):
         # The other variables of `environ` include a default Content-Type that nobody sent.
         names = [name for name, _ in environ["headers_raw"]]
         error = RULES["check_signed_headers"](names, environ.get("HTTP_AUTHORIZATION", ""))
-        if error is None:
+        if error is None or os.path.exists(os.path.join(directory, "allow-unsigned")):
             return app(environ, start_response)
         start_response("403 Forbidden", [("Content-Length", str(len(error)))])
         return [error]
@@ -122,7 +125,7 @@ def main(directory, port, address="127.0.0.1"):
     for name in PARTS:
         start_part(directory, name)
     proxy = make_proxy(directory)
-    serve(with_signing_rules(with_memory(proxy)), int(port), address)
+    serve(with_signing_rules(with_memory(proxy), directory), int(port), address)
     make_bucket(proxy, "backups", {})
     make_bucket(proxy, "versions", {"X-Versions-Enabled": "true"})
     print("ready", flush=True)
