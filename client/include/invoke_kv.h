@@ -177,7 +177,8 @@ enum ikv_option {
 
     /* Applies to requests whose `timeout_ms` is 0. Range 1-86400000, default 5000. */
     IKV_OPTION_TIMEOUT_MS = 1,
-    /* Limits each connection attempt, including the handshake. Range 10-600000, default 2000. */
+    /* Limits each connection attempt, from the DNS answer to the end of the handshake.
+     * Range 10-600000, default 2000. */
     IKV_OPTION_CONNECT_TIMEOUT_MS = 2,
     /* A node that is silent this long is pinged, and disconnected after the same time again.
      * Range 50-600000, default 1000. */

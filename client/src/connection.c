@@ -56,10 +56,18 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     return connection;
 }
 
+/* How long a step may take while there is an alternative, such as another address or node. */
+static uint64_t early_deadline_ms(const struct connection *connection) {
+    const ikv_client *client = connection->client;
+    uint64_t early_ms = client->now_ms + client->options.connect_timeout_ms / 4;
+    return early_ms < connection->handshake_deadline_ms ? early_ms
+                                                        : connection->handshake_deadline_ms;
+}
+
 static void start_connecting(struct connection *connection) {
     ikv_client *client = connection->client;
     connection->handshake_deadline_ms = client->now_ms + client->options.connect_timeout_ms;
-    wheel_arm(&client->wheel, &connection->timer, connection->handshake_deadline_ms);
+    wheel_arm(&client->wheel, &connection->timer, early_deadline_ms(connection));
     connection->state = CONNECTION_RESOLVING;
     enum resolve_status status = resolve_node(connection->node);
     if (status == RESOLVE_DONE) {
@@ -262,11 +270,13 @@ void connection_free(struct connection *connection) {
 /* --- connecting ------------------------------------------------------------------------------- */
 
 static void connect_first(struct connection *connection) {
+    const ikv_client *client = connection->client;
+    connection->handshake_deadline_ms = client->now_ms + client->options.connect_timeout_ms;
     connection->addresses_left = connection->node->n_addresses;
     if (connection->addresses_left == 0) {
         const struct node *node = connection->node;
         char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text, "%.120s: no address found for this host: %.80s", node->name,
+        snprintf(text, sizeof text, "%.120s: no address found for this host in DNS: %.80s", node->name,
                  gai_strerror(node->lookup_error));
         if (node->lookup_error == EAI_NONAME) {
             connection_fail_permanently(connection, IKV_ERR_UNREACHABLE, text);
@@ -280,11 +290,17 @@ static void connect_first(struct connection *connection) {
 
 void connection_resolved(struct node *node) {
     struct list_node *connections = &node->client->connections;
+    bool is_awaited = false;
     /* connect_first() may fail and remove the connection from the list. */
     LIST_EACH_SAFE(struct connection, connection, connections, link) {
         if (connection->node == node && connection->state == CONNECTION_RESOLVING) {
+            is_awaited = true;
             connect_first(connection);
         }
+    }
+    /* The requests may have given up on this lookup, and be waiting for another slow one. */
+    if (!is_awaited && node->n_addresses > 0 && node_is_unproven(node)) {
+        (void)connection_get(node, PURPOSE_CONTROL);
     }
 }
 
@@ -304,11 +320,8 @@ static void connect_failed(struct connection *connection, const struct socket_fa
 
 /* A silent address must leave time for the others, so it gets only a part of what remains. */
 static uint64_t attempt_deadline_ms(const struct connection *connection) {
-    const ikv_client *client = connection->client;
-    uint64_t early_ms = client->now_ms + client->options.connect_timeout_ms / 4;
-    return connection->addresses_left > 1 && early_ms < connection->handshake_deadline_ms
-               ? early_ms
-               : connection->handshake_deadline_ms;
+    return connection->addresses_left > 1 ? early_deadline_ms(connection)
+                                          : connection->handshake_deadline_ms;
 }
 
 static void connect_next(struct connection *connection) {
@@ -655,16 +668,31 @@ void connection_flush(struct connection *connection) {
     }
 }
 
+/* The lookup itself continues, and connection_resolved() uses its answer. */
+static void on_slow_lookup(struct connection *connection) {
+    ikv_client *client = connection->client;
+    char text[CLIENT_TEXT_SIZE];
+    if (client->now_ms < connection->handshake_deadline_ms && !node_any_is_ready(client)) {
+        wheel_arm(&client->wheel, &connection->timer, early_deadline_ms(connection));
+        return;
+    }
+    resolve_describe_delay(connection->node, text);
+    connection_fail(connection, IKV_ERR_UNREACHABLE, text);
+}
+
 static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct connection *connection = LIST_ENTRY(timer, struct connection, timer);
     if (connection->state == CONNECTION_READY) {
         connection->client->check_health(connection);
         return;
     }
-    bool is_resolving = connection->state == CONNECTION_RESOLVING;
+    if (connection->state == CONNECTION_RESOLVING) {
+        on_slow_lookup(connection);
+        return;
+    }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
-    snprintf(failure.text, sizeof failure.text, "%.120s: %s timed out after %llu ms",
-             connection->node->name, is_resolving ? "the DNS lookup" : "connection attempt",
+    snprintf(failure.text, sizeof failure.text, "%.120s: connection attempt timed out after %llu ms",
+             connection->node->name,
              (unsigned long long)connection->client->options.connect_timeout_ms);
     if (now_ms < connection->handshake_deadline_ms) {
         connect_failed(connection, &failure);

@@ -100,6 +100,12 @@ enum resolve_status resolve_node(struct node *node) {
     return start_lookup(node, port);
 }
 
+/* connect() of the Node.js package recognizes this message. */
+void resolve_describe_delay(const struct node *node, char text[CLIENT_TEXT_SIZE]) {
+    snprintf(text, CLIENT_TEXT_SIZE, "%.120s: the DNS lookup is slow; check the name servers",
+             node->name);
+}
+
 void resolve_abandon(struct node *node) {
     if (node->resolution != NULL) {
         node->resolution->node = NULL;

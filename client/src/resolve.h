@@ -11,6 +11,8 @@ enum resolve_status {
 };
 
 enum resolve_status resolve_node(struct node *node);
+/* Writes the error message for a lookup that is still running. */
+void resolve_describe_delay(const struct node *node, char text[CLIENT_TEXT_SIZE]);
 /* Discards the result of the node's pending lookup. Call this before freeing the node. */
 void resolve_abandon(struct node *node);
 /* Returns the next node whose lookup has succeeded or failed, or NULL if there is none. */

@@ -8,6 +8,7 @@
 #include "client/src/health.h"
 #include "client/src/once.h"
 #include "client/src/project.h"
+#include "client/src/resolve.h"
 #include "client/src/switching.h"
 #include "client/src/topology.h"
 #include "client/src/tunnel.h"
@@ -299,6 +300,18 @@ static void fail_request(struct request *request, int error, const char *text) {
     request_end(request, error, text);
 }
 
+/* The deadline has passed before any connection attempt could fail. */
+static void fail_unconnected(struct request *request) {
+    const ikv_client *client = request->client;
+    char text[CLIENT_TEXT_SIZE] = "no node was reached by the deadline";
+    for (unsigned i = 0; i < client->n_nodes; i++) {
+        if (client->nodes[i]->resolution != NULL) {
+            resolve_describe_delay(client->nodes[i], text);
+        }
+    }
+    fail_request(request, IKV_ERR_UNREACHABLE, text);
+}
+
 static void expire(struct request *request) {
     const ikv_client *client = request->client;
     char text[NODE_ERRORS_SIZE + 64];
@@ -326,7 +339,7 @@ static void expire(struct request *request) {
     } else if (request->last_error != IKV_OK) {
         fail_request(request, request->last_error, request->reply.message);
     } else {
-        fail_request(request, IKV_ERR_UNREACHABLE, "no node was reached by the deadline");
+        fail_unconnected(request);
     }
 }
 

@@ -595,7 +595,7 @@ export interface ConnectOptions {
   };
   /** Calls fail after this many milliseconds unless they or their project set a timeout. The default is 5000. */
   timeout?: number;
-  /** Limits each connection attempt, including its handshake, in milliseconds. The default is 2000. */
+  /** Limits each connection attempt, from the DNS answer to the handshake, in milliseconds. The default is 2000. */
   connectTimeout?: number;
   /**
    * A node that is silent for this many milliseconds is pinged, and disconnected after the same time again. The

@@ -15,6 +15,7 @@ const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'creat
 const COMMAND = [...CALL, 'node'];
 
 // Of an event of the store: its name, and what its listeners get.
+const SLOW_DNS_PINGS = 6; // 30 s with the default timeout
 const EVENTS = new Map([
   [StoreEvent.CONNECT, ['connect', (_, node) => ({ node })]],
   [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],
@@ -146,10 +147,23 @@ function connectOptions(options) {
   return given;
 }
 
+// A resolver waits 5 s for each name server that is down, which alone uses up the default timeout.
+async function pingDespiteSlowDns(store) {
+  for (let pings = 1; ; pings++) {
+    try {
+      return await store.ping();
+    } catch (error) {
+      if (pings === SLOW_DNS_PINGS || !error.message.includes('the DNS lookup is slow')) {
+        throw error;
+      }
+    }
+  }
+}
+
 // Resolves to the store when a node has answered.
 async function whenAnswered(store, given) {
   try {
-    await store.ping();
+    await (given.timeout === undefined ? pingDespiteSlowDns(store) : store.ping());
   } catch (error) {
     if (!isAnswer(error, given)) {
       await store.close();

@@ -14,6 +14,8 @@ from harness.cli import invoke_kv
 from harness.cluster import ROOT, Cluster, Options
 from harness.fixtures.addon import DIRECTORY, HEADERS, OFFLINE, PACKAGE, TESTS, build
 from harness.fixtures.releases import build_release
+from harness.hosts import use_private_loopback
+from harness.names import NameServers
 from harness.nodejs import NodeTest, Package, check_skips
 
 # kv-suite starts early because it builds the addon that the other quick tests wait for.
@@ -129,6 +131,25 @@ class NodePackage(ClusterTest):
         node = self.start_cluster(1, max_memory_inflight="8MiB")[1]
         result = PACKAGE.run_tool("node", "test/burst-order.cjs", f"{node.host}:{node.port}")
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    @long
+    def test_connect_while_name_servers_are_down(self):
+        if os.geteuid() != 0:
+            self.skipTest("needs root, for a network and a resolv.conf of its own")
+        build()
+        use_private_loopback()
+        cluster = self.make_cluster(shards=1)
+        hosts = {f"kv{node.id}.cluster.test": node.host for node in cluster.nodes}
+        names = NameServers(cluster.directory, ("127.0.0.2", "127.0.0.3"), hosts)
+        cluster.start()
+        names.is_first_down = True
+        seeds = [f"{name}:{node.port}" for name, node in zip(hosts, cluster.nodes)]
+        result = subprocess.run(
+            ["node", "--test-reporter=tap", "test/slow-dns.cjs", *seeds], cwd=DIRECTORY, env={**os.environ, **OFFLINE},
+            preexec_fn=names.use, capture_output=True, text=True, timeout=120, check=False,
+        )
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
 
     def test_a_lagging_replica_does_not_deny_a_new_project(self):
         build()

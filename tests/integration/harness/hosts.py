@@ -19,6 +19,12 @@ def _leave_network() -> int:
     return os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
+def use_private_loopback() -> None:
+    """Moves this process into a network that has only loopback addresses."""
+    os.close(_leave_network())
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
 class OtherHost:
     """`own` addresses are this process's from now on, `other` those of the host beside it; each has
     the length of its prefix, such as 10.77.0.1/24."""
