@@ -276,8 +276,8 @@ static void connect_first(struct connection *connection) {
     if (connection->addresses_left == 0) {
         const struct node *node = connection->node;
         char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text, "%.120s: no address found for this host in DNS: %.80s", node->name,
-                 gai_strerror(node->lookup_error));
+        snprintf(text, sizeof text, "%.120s: no address found for this host in DNS: %.80s",
+                 node->name, gai_strerror(node->lookup_error));
         if (node->lookup_error == EAI_NONAME) {
             connection_fail_permanently(connection, IKV_ERR_UNREACHABLE, text);
         } else {
@@ -691,8 +691,8 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
         return;
     }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
-    snprintf(failure.text, sizeof failure.text, "%.120s: connection attempt timed out after %llu ms",
-             connection->node->name,
+    snprintf(failure.text, sizeof failure.text,
+             "%.120s: connection attempt timed out after %llu ms", connection->node->name,
              (unsigned long long)connection->client->options.connect_timeout_ms);
     if (now_ms < connection->handshake_deadline_ms) {
         connect_failed(connection, &failure);

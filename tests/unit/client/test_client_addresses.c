@@ -67,6 +67,39 @@ TEST(an_address_that_connects_but_never_replies_is_skipped) {
     connect_past_silent_address(128);
 }
 
+/* Here even the addresses of nodes 2 and 3 need a lookup, and no call may wait for its timeout. */
+TEST(a_connected_node_takes_over_from_a_slow_lookup) {
+    enum { CONNECT_TIMEOUT_MS = 4000, CALL_TIMEOUT_MS = 3900 };
+    struct fixture fixture = {.n = 3};
+    for (unsigned i = 0; i < 3; i++) {
+        fake_bind(&fixture.servers[i]);
+    }
+    fake_name_each_other(fixture.servers, 3);
+    for (unsigned i = 0; i < 3; i++) {
+        fake_serve(&fixture.servers[i], NULL, NULL);
+    }
+    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
+                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+                                                       .sin_port = htons(fixture.servers[0].port)};
+    ikv_options *options = quick_options();
+    ikv_options_set_number(options, IKV_OPTION_CONNECT_TIMEOUT_MS, CONNECT_TIMEOUT_MS);
+    open_client(&fixture, options);
+    assert_int_equal(get(&fixture, 20000), IKV_OK);
+
+    atomic_store(&lookups_hang, true);
+    for (unsigned i = 0; i < 30; i++) {
+        ikv_project *project = NULL;
+        char name[16];
+        snprintf(name, sizeof name, "name%u", i);
+        assert_int_equal(
+            ikv_project_open(fixture.client, name, NULL, IKV_LINEARIZABLE, 0, &project), IKV_OK);
+        assert_int_equal(ikv_get(project, ikv_text(name), CALL_TIMEOUT_MS, NULL), IKV_OK);
+        ikv_project_close(project);
+    }
+    atomic_store(&lookups_hang, false);
+    stop(&fixture);
+}
+
 TEST(a_slow_lookup_is_named_in_the_error) {
     struct fixture fixture = {.n = 1};
     struct fake_server *server = &fixture.servers[0];
