@@ -68,6 +68,8 @@ static void execute(struct disk *disk, const char *line, char *answer) {
         faults->read_only = true;
     } else if (strcmp(line, "failsync") == 0) {
         faults->sync_fails = true;
+    } else if (strcmp(line, "hangsync") == 0) {
+        faults->sync_hangs = true;
     } else if (strcmp(line, "heal") == 0) {
         *faults = healthy;
     } else if (strcmp(line, "status") == 0) {
@@ -75,7 +77,7 @@ static void execute(struct disk *disk, const char *line, char *answer) {
     } else {
         (void)snprintf(answer, LINE_SIZE,
                        "error unknown command: unplug SEED SURVIVE | slow WRITE_MS SYNC_MS | "
-                       "full LEFT_BYTES | readonly | failsync | heal | status | end");
+                       "full LEFT_BYTES | readonly | failsync | hangsync | heal | status | end");
     }
 }
 

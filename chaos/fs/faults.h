@@ -12,6 +12,7 @@ struct faults {
     unsigned sync_delay_ms;
     uint64_t capacity; /* bytes of all files together */
     bool read_only;    /* every change fails with EROFS */
+    bool sync_hangs;   /* fsync does not return until the disk is healed */
     bool sync_fails;   /* fsync fails with EIO and marks the dirty data as clean */
 };
 

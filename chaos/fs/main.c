@@ -18,7 +18,7 @@
 #include "base/mem.h"
 #include "chaos/fs/faults.h"
 
-enum { BLOCK_SIZE = 4096, MAX_THREADS = 16, MAX_FILE_SIZE_GIB = 64 };
+enum { BLOCK_SIZE = 4096, MAX_THREADS = 16, MAX_FILE_SIZE_GIB = 64, HANG_POLL_MS = 20 };
 
 /* The kernel may cache only the pages of open files, because a power loss changes names and
  * sizes. */
@@ -48,6 +48,11 @@ static void pause_ms(unsigned ms) {
 /* Sleeps without the lock, so that other calls continue as they would with a slow device. */
 static void wait_for_device(bool is_sync) {
     lock_disk();
+    while (is_sync && disk.faults.sync_hangs && !fuse_session_exited(session)) {
+        unlock_disk();
+        pause_ms(HANG_POLL_MS);
+        lock_disk();
+    }
     unsigned ms = is_sync ? disk.faults.sync_delay_ms : disk.faults.write_delay_ms;
     unlock_disk();
     pause_ms(ms);

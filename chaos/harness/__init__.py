@@ -2,5 +2,5 @@
 
 import os
 
-# Of the integration tests: resp.py, segments.py, server.py and walls.py.
+# Of the integration tests: names.py, resp.py, segments.py, server.py and walls.py.
 __path__.append(os.path.join(__path__[0], "..", "..", "tests", "integration", "harness"))

@@ -11,7 +11,7 @@ import random
 import time
 from collections.abc import Callable
 
-from harness import bitrot, corruption, layout, splits
+from harness import bitrot, corruption, defects, layout, progress, rewind, splits
 from harness.disk import SURVIVE_DRAWN, SURVIVE_NONE
 from harness.hosts import Node
 from harness.resp import ReplyError
@@ -25,9 +25,10 @@ class Fault:
     kind = None
     exclusive = False
     is_in_mix = True  # otherwise it runs only if --faults names it
+    precedes_load = False  # it undoes writes, which the workloads' histories must not contain
     lingers = 0  # else its turn among those that do
     seconds = (2.0, 8.0)  # shortest and longest
-    needs = ()  # of "network", "disk", "clock", "places", "splits", "scrub"
+    needs = ()  # of "network", "disk", "clock", "places", "splits", "scrub", "names", "log-reader", "caller"
 
     def __init__(self, run, spec):
         self.run = run
@@ -860,6 +861,39 @@ class Membership(Fault):
         self.run.wait_until(is_done, f"CLUSTER {order} {node.id}", REPLACE_TIMEOUT_S)
 
 
+class RestoreVm(Fault):
+    """All nodes are restored from snapshots of their machines that were taken at different times."""
+
+    kind = "restore-vm"
+    exclusive = True
+    is_in_mix = False
+    precedes_load = True
+
+    def perform(self) -> None:
+        self.nodes = self.some(len(self.cluster.nodes))
+        rewind.Rewind(self.run, self.random).perform(self.nodes)
+
+
+class Persistent(Fault):
+    """A leader's host has a defect, during which the cluster must keep serving."""
+
+    exclusive = True
+    is_in_mix = False
+    seconds = (25.0, 45.0)
+    defect: type[defects.Defect]
+
+    def perform(self) -> None:
+        self.nodes = [self.leader()]
+        defect = self.defect(self.cluster, self.nodes[0], self.pick % self.cluster.n_shards)
+        for text in progress.check(defect, self.spec["seconds"], self.run.tick, self.details):
+            self.run.problem(f"during {self.kind} of {self.targets()}: {text}")
+
+
+def persistent(defect: type[defects.Defect]) -> type[Persistent]:
+    fields = {"kind": defect.kind, "needs": (*defect.needs, "caller"), "__doc__": defect.__doc__}
+    return type(defect.__name__, (Persistent,), {**fields, "defect": defect})
+
+
 KINDS = {
     fault.kind: fault
     for fault in (
@@ -871,6 +905,7 @@ KINDS = {
         *(PowerLoss, PowerLossMajority, PowerLossAll),
         *(LoseNode, LoseZone, Drain),
         *(Split, SplitKill),
-        *(Replace, BitRotLog, BitRotDatabase, Rot, Rolling, Membership),
+        *(Replace, BitRotLog, BitRotDatabase, Rot, Rolling, Membership, RestoreVm),
+        *map(persistent, defects.ALL),
     )
 }

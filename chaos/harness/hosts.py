@@ -12,6 +12,8 @@ from typing import Any
 
 from harness import layout, net, splits
 from harness.disk import ChaosDisk
+from harness.log_reader import LogReader
+from harness.names import NameServers
 from harness.pauses import pause_while_busy
 from harness.resp import Client, ReplyError
 from harness.server import Server, Shards, end_with_parent, why_behind, why_without_leader
@@ -19,6 +21,10 @@ from harness.walls import environment as clock_environment, write as write_clock
 
 PORTS = (7101, 7201, 7301)  # of each host: for clients, for nodes, for HTTP
 STOP_TIMEOUT_S = 40
+
+
+def host_name(number: int) -> str:
+    return f"n{number}.chaos.test"
 
 
 class Node(Server):
@@ -32,6 +38,7 @@ class Node(Server):
         self.log_path = os.path.join(cluster.directory, f"{self.name}.log")
         self.clock_path = os.path.join(folder, "wall-clock")
         self.disk: ChaosDisk | None = None  # None: the data lies in an ordinary folder
+        self.log_reader: LogReader | None = None  # None: it writes to the log file itself
         self.home = folder  # the data directory is in here
         self.binary = cluster.binary
         self.pids: list[int] = []
@@ -47,6 +54,10 @@ class Node(Server):
     def zone(self) -> str:
         return str(self.settings["zone"])
 
+    @property
+    def advertised_host(self) -> str:
+        return host_name(self.id) if self.cluster.names else str(self.host)
+
     def excuse_no_more(self, reason: str) -> None:
         if reason in self.excuses:
             self.excuses.remove(reason)
@@ -59,6 +70,9 @@ class Node(Server):
 
     def write_config(self) -> None:
         settings = {"cluster": "chaos", "data_dir": self.data, "insecure_listen": "yes"}
+        if self.cluster.names:
+            settings["listen"] = f"{self.host}:{self.port}"
+            settings["peer_listen"] = f"{self.host}:{self.peer_port}"
         self.write_settings(
             {**settings, **self.cluster.settings, **self.settings}, self.cluster.nodes
         )
@@ -66,6 +80,9 @@ class Node(Server):
     def last_words(self) -> str:
         lines = [line for line in self.log().splitlines() if line.strip()]
         return lines[-1] if lines else "(no log)"
+
+    def provoke_log_line(self) -> None:
+        self.reload()
 
     def lose_disk(self) -> None:
         """The node, which is not running, has an empty disk from here on."""
@@ -79,6 +96,7 @@ class Node(Server):
 
     def _in_child(self) -> None:
         end_with_parent()
+        self.cluster.use_name_servers()
         if isinstance(self.cluster.network, net.Network):
             net.enter_namespace(self.cluster.network.node_namespace(self.id))
 
@@ -91,7 +109,8 @@ class Node(Server):
             log.write(f"--- chaos: start at {time.monotonic_ns()}\n".encode())
         environment = clock_environment(self.clock_path) if self.cluster.clocks else {}
         # Ctrl-C is for the harness.
-        self.run(self.binary, environment, self._in_child, start_new_session=True)
+        stderr = self.log_reader.pipe if self.log_reader else None
+        self.run(self.binary, environment, self._in_child, start_new_session=True, stderr=stderr)
         assert self.process is not None
         self.pids.append(self.process.pid)
 
@@ -189,6 +208,7 @@ class Cluster:
         self.n_shards = self.n_founded  # with those from splits, as far as nodes were heard to tell
         self.replicas = int(settings.get("replicas", 0))  # 0: every node has every shard
         self.clocks = False
+        self.names: NameServers | None = None  # None: the nodes know each other by address
         self.credentials: tuple[str, str] | None = None
         self.can_split = False  # all releases of the run know splits
         self.base_port = 20000 + os.getpid() % 1000 * 10
@@ -198,6 +218,23 @@ class Cluster:
         for node in self.nodes:
             node.write_config()
 
+    def add_name_servers(self) -> None:
+        """This process must be in the clients' network."""
+        assert isinstance(self.network, net.Network)
+        numbers = range(1, len(self.nodes) + 2)  # One more node may join.
+        hosts = {host_name(number): self.network.host(number) for number in numbers}
+        self.names = NameServers(self.directory, self.network.add_name_server_hosts(), hosts)
+
+    def use_name_servers(self) -> None:
+        """Runs in a child before its program starts."""
+        if self.names:
+            self.names.use()
+
+    def project_of_each_shard(self, prefix: str) -> list[str]:
+        known = splits.splits_at(self.nodes[0]) if self.can_split else []
+        owners = splits.owners_of(self.n_founded, known)
+        return [splits.project_in(owners, shard, prefix) for shard in sorted(set(owners))]
+
     def node(self, number: int) -> Node:
         return next(node for node in self.nodes if node.id == number)
 
@@ -206,6 +243,11 @@ class Cluster:
 
     def read_replicas(self) -> list[Node]:
         return [node for node in self.nodes if node.settings.get("role") == "reader"]
+
+    def shards_led_by(self, node: Node) -> list[int]:
+        """Asks another node, because this one may be unable to answer."""
+        view = self.others(node)[-1].shards()
+        return [number for number, shard in view.items() if shard["leader"] == node.id]
 
     def running(self) -> list[Node]:
         return [node for node in self.nodes if node.is_running()]

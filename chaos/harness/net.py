@@ -13,6 +13,7 @@ from harness.disk import terminate_with_parent
 
 CLONE_NEWNET = 0x40000000
 CLIENT_HOST = 200
+NAME_SERVER_HOSTS = (201, 202)
 PREFIX = "10.77.0"
 
 RULES = """
@@ -118,6 +119,13 @@ class Network:
         self._join(self.space(number), number, f"n{number}")
         self.numbers.append(number)
         self._write_rules(number)
+
+    def add_name_server_hosts(self) -> list[str]:
+        """Returns further addresses of the clients' namespace, which cuts of the clients spare."""
+        addresses = [self.host(number) for number in NAME_SERVER_HOSTS]
+        for address in addresses:
+            run_tool("ip", "-n", self.clients(), "addr", "add", f"{address}/24", "dev", "eth0")
+        return addresses
 
     def remove(self):
         for number in list(self.wires):

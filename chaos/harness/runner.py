@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from harness import corruption, figures, hosts, leftovers, net, schedule, tenants, verdict
+from harness import corruption, defects, figures, hosts, leftovers, net, schedule, tenants, verdict
 from harness.disk import ChaosDisk, DiskError, terminate_with_parent
 from harness.faults import KINDS
 from harness.watch import FaultLog, Prober, Watch
@@ -205,6 +205,7 @@ class Run:
         if self.root and options.disk == "fuse":
             for node in self.cluster.nodes:
                 self._make_disk(node)
+        defects.equip(self.cluster, {need for kind in options.kinds for need in KINDS[kind].needs})
         self.cluster.write_configs()
 
     def _make_disk(self, node):
@@ -310,7 +311,7 @@ class Run:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=terminate_with_parent,
+                preexec_fn=lambda: (terminate_with_parent(), self.cluster.use_name_servers()),
                 start_new_session=True,
             )
         if options.workloads == tenants.NAME:
@@ -434,6 +435,9 @@ class Run:
             raise Aborted()
         if options.read_replica:
             self.add_read_replica()
+        for number, entry in self._rounds(precede_load=True):
+            self.round_number = number
+            self.perform_round(entry)
         self.prober = Prober(self.cluster, self.watch)
         self.prober.start()
         self.start_load()
@@ -447,10 +451,14 @@ class Run:
             return
         self.finish()
 
+    def _rounds(self, precede_load: bool) -> list[tuple[int, dict]]:
+        numbered = enumerate(self.plan, 1)
+        return [(n, entry) for n, entry in numbered if KINDS[entry["faults"][0]["fault"]].precedes_load == precede_load]
+
     def _all_rounds(self, options):
         self.pause(schedule.WARM_UP_S)
         end = self.load_begin + options.minutes * 60 if options.rounds is None else None
-        for number, entry in enumerate(self.plan, 1):
+        for number, entry in self._rounds(precede_load=False):
             if end is not None and time.monotonic() > end:
                 self.note(f"time is up after {number - 1} of {len(self.plan)} rounds")
                 break

@@ -37,7 +37,7 @@ def _overlapping(rng, kinds):
 
 def length_of(round_of_faults):
     return max(
-        EXCLUSIVE_S if KINDS[fault["fault"]].exclusive else fault["at"] + fault["seconds"]
+        max(EXCLUSIVE_S if KINDS[fault["fault"]].exclusive else 0, fault["at"] + fault["seconds"])
         for fault in round_of_faults
     )
 

@@ -43,16 +43,24 @@ class Server:
         self.process: subprocess.Popen[bytes] | None = None
         os.makedirs(directory, exist_ok=True)
 
+    @property
+    def advertised_host(self) -> str:
+        return self.host
+
     def write_settings(self, settings: Mapping[str, object], nodes: Sequence[Server]) -> None:
         """The configuration file: `settings`, what it says of itself, and all nodes."""
         complete = {"node_id": self.id, "http_listen": f"{self.host}:{self.http_port}", **settings}
         with open(self.config_path, "w", encoding="utf-8") as file:
             file.writelines(f"{key} = {value}\n" for key, value in complete.items())
             for node in nodes:
-                addresses = f"{node.host}:{node.port} {node.host}:{node.peer_port}"
+                host = node.advertised_host
+                addresses = f"{host}:{node.port} {host}:{node.peer_port}"
                 file.write(f"node = {node.id} {addresses}\n")
 
     # --- the process ---------------------------------------------------------------------------
+
+    def command_line(self, binary: str) -> list[str]:
+        return [binary, "--config", self.config_path]
 
     def run(
         self,
@@ -64,10 +72,10 @@ class Server:
         """Starts the process. `environment` comes on top of this one's, `options` are Popen's."""
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
-                [binary, "--config", self.config_path],
+                self.command_line(binary),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
-                stderr=log,
+                stderr=options.pop("stderr", None) or log,
                 env={**os.environ, **environment},
                 preexec_fn=in_child,
                 **options,

@@ -7,6 +7,7 @@ import os
 import shutil
 import sqlite3
 import tempfile
+import threading
 import time
 import unittest
 
@@ -269,6 +270,13 @@ class ChaosDiskTest(unittest.TestCase):
         started = time.monotonic()
         self._write("file", b"slow")
         self.assertGreaterEqual(time.monotonic() - started, 0.3)
+        self.disk.command("hangsync")
+        writer = threading.Thread(target=self._write, args=("file", b"hung"))
+        writer.start()
+        writer.join(0.5)
+        self.assertTrue(writer.is_alive())
+        self.disk.heal()
+        writer.join()
         with self.assertRaises(chaos_disk.DiskError):
             self.disk.command("nonsense")
         self.disk.command("end")

@@ -1,0 +1,115 @@
+"""Restores all nodes from copies of different ages. The writes since those copies may be lost, but
+the replicas must converge, and must keep every write that is acknowledged afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import shutil
+from pathlib import Path
+from typing import Any
+
+from harness import verdict
+from harness.hosts import Node
+from harness.resp import ReplyError
+
+TIMEOUT_S = 120
+
+
+def _sync_tree(folder: str) -> None:
+    """A later power loss must not undo the restore."""
+    for path in (*Path(folder).rglob("*"), Path(folder), Path(folder).parent):
+        file = os.open(path, os.O_RDONLY)
+        os.fsync(file)
+        os.close(file)
+
+
+class Rewind:
+    def __init__(self, run: Any, rng: random.Random) -> None:
+        self.run = run
+        self.cluster = run.cluster
+        self.random = rng
+        self.projects: list[str] = self.cluster.project_of_each_shard("rewind")
+        self.acknowledged: dict[str, list[str]] = {}  # the keys of each project
+
+    def perform(self, nodes: list[Node]) -> None:
+        """The copies are taken in the order of `nodes`, and the oldest majority starts first."""
+        for node in nodes:
+            if self.random.random() < 0.7:
+                self._transfer_shards(node)
+            self._write(node)
+            self._copy(node)
+        for node in nodes:
+            node.kill()
+            self._restore(node)
+        self.acknowledged.clear()
+        majority = len(nodes) // 2 + 1
+        for node in nodes[:majority]:
+            node.start()
+        self._write(nodes[0])
+        for node in nodes[majority:]:
+            node.start()
+        self._write(nodes[0])
+        if self.run.wait_healthy("the restored nodes to converge"):
+            for node in reversed(nodes):
+                self._transfer_shards(node)
+                self._check_writes(node)
+            self._compare_replicas()
+
+    def _snapshot_of(self, node: Node) -> str:
+        return os.path.join(node.directory, "snapshot")
+
+    def _copy(self, node: Node) -> None:
+        assert node.process is not None
+        node.pause()
+        os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
+        shutil.copytree(node.data, self._snapshot_of(node))
+        node.resume()
+        self.run.wait_healthy(f"{node.name} to resume after its snapshot")
+
+    def _restore(self, node: Node) -> None:
+        shutil.rmtree(node.data)
+        shutil.copytree(self._snapshot_of(node), node.data)
+        shutil.rmtree(self._snapshot_of(node))
+        _sync_tree(node.data)
+
+    def _transfer_shards(self, node: Node) -> None:
+        """A node refuses the shards that it does not lead, and may refuse an unfit successor."""
+        for leader in self.cluster.others(node):
+            for shard in range(len(self.projects)):
+                with contextlib.suppress(OSError, ReplyError):
+                    leader.call("CLUSTER", "TRANSFER", shard, node.id)
+        self.run.wait_healthy(f"the transfers to {node.name}")
+
+    def _write(self, node: Node) -> None:
+        for project in self.projects:
+            keys = [f"{self.random.getrandbits(64):x}" for _ in range(self.random.randint(1, 60))]
+
+            def write_remaining() -> bool:
+                with node.client(project) as client:
+                    while keys:
+                        client.call("SET", keys[-1], 1)
+                        self.acknowledged.setdefault(project, []).append(keys.pop())
+                return True
+
+            self.run.wait_until(write_remaining, f"writes through {node.name}", TIMEOUT_S)
+
+    def _check_writes(self, node: Node) -> None:
+        for project, keys in self.acknowledged.items():
+
+            def count() -> bool:
+                if lost := len(keys) - node.call("EXISTS", *keys, project=project):
+                    self.run.problem(
+                        f"a read through {node.name} misses {lost} of the {len(keys)} writes to "
+                        f"{project} that were acknowledged after the restore"
+                    )
+                return True
+
+            self.run.wait_until(count, f"a read through {node.name}", TIMEOUT_S)
+
+    def _compare_replicas(self) -> None:
+        if verdict.wait_quiet(self.run, self.cluster, TIMEOUT_S):
+            folder = os.path.join(self.cluster.directory, f"restored-{self.run.round_number}")
+            for text in verdict.compare_replicas(self.cluster, folder)[0]:
+                self.run.problem(f"after the restore: {text}")
