@@ -242,6 +242,17 @@ def etcdctl(
     )
 
 
+def etcd_command(
+    name: str, directory: str, client_url: str, listen_url: str, peer_urls: Mapping[str, str]
+) -> list[str]:
+    """`listen_url` is where the member listens for peers, and `peer_urls` has all members."""
+    members = ",".join(f"{member}={url}" for member, url in peer_urls.items())
+    command = ["etcd", "--name", name, "--data-dir", directory]
+    command += ["--listen-client-urls", client_url, "--advertise-client-urls", client_url]
+    command += ["--listen-peer-urls", listen_url, "--initial-advertise-peer-urls", peer_urls[name]]
+    return command + ["--initial-cluster", members, "--initial-cluster-state", "new"]
+
+
 class ThreeMembers:
     """An etcd cluster of three members that serves, with its default configuration. Credentials
     enable TLS for clients and peers."""
@@ -294,17 +305,14 @@ class ThreeMembers:
 
     def _command(self, n: int) -> list[str]:
         url = f"{self.host}:{self.clients[n]}"
-        peer_url = f"{self.host}:{self.peers[n]}"
-        members = ",".join(f"n{m}={self.host}:{self.peers[m]}" for m in range(3))
-        command = ["etcd", "--name", f"n{n}", "--data-dir", f"{self.directory}/n{n}"]
-        command += ["--listen-client-urls", url, "--advertise-client-urls", url]
-        command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
+        peers = {f"n{m}": f"{self.host}:{port}" for m, port in enumerate(self.peers)}
+        command = etcd_command(f"n{n}", f"{self.directory}/n{n}", url, peers[f"n{n}"], peers)
         if self.credentials is not None:
             for prefix in ("--", "--peer-"):
                 command += [f"{prefix}cert-file", self.credentials.cert]
                 command += [f"{prefix}key-file", self.credentials.key]
             command += ["--peer-trusted-ca-file", self.credentials.ca, "--peer-client-cert-auth"]
-        return command + ["--initial-cluster", members, "--initial-cluster-state", "new"]
+        return command
 
 
 def sync_latency_ms(directory: str) -> tuple[float, float]:

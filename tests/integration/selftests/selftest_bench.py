@@ -1,6 +1,8 @@
 """What bench/run makes of its samples: medians, ratios, verdicts and the picture."""
 
+import ast
 import os
+import subprocess
 import sys
 import unittest
 import xml.etree.ElementTree
@@ -66,3 +68,34 @@ class PictureTest(unittest.TestCase):
         texts = [text.text for text in picture.findall("{*}text")]
         self.assertIn("60/s", texts)
         self.assertNotIn("etcd, three members", texts)
+
+
+class AvailabilityTest(unittest.TestCase):
+    def evaluate(self, expression):
+        """The chaos harness replaces modules of this one, so it needs another process."""
+        program = f"""
+from availability.goals import FAULTS, Result
+from harness.defects import Span
+from harness.progress import Call, Calls
+def verdicts(fault, own, etcd=()): return [met for _, met in FAULTS[fault].goals(own, etcd)]
+print({expression})"""
+        output = subprocess.check_output([sys.executable, "-c", program], cwd=f"{ROOT}/bench")
+        return ast.literal_eval(output.decode())
+
+    def test_reads_do_not_hide_a_gap_of_writes_that_lasts_until_the_end(self):
+        reads = "[Call('get', at, at, True) for at in range(10)]"
+        calls = f"Calls({reads} + [Call('set', 1, 2, True), Call('set', 6, 6, False)])"
+        span = "Span(0, 10, [])"
+        figures = f"{calls}.longest_gap({span}), {calls}.slow_share({span}, 6)"
+        self.assertEqual(self.evaluate(f"({figures})"), (8, 0.2))
+
+    def test_a_clean_fault_is_judged_by_the_medians(self):
+        etcd = "[Result(1), Result(1), Result(9)]"
+        met = f"verdicts('kill', [Result(2), Result(2), Result(50)], {etcd})"
+        missed = f"verdicts('kill', [Result(0), Result(3), Result(3)], {etcd})"
+        self.assertEqual(self.evaluate(f"{met} + {missed}"), [True, False])
+
+    def test_every_fault_can_miss_its_goal(self):
+        bad = "Result(9, late_slow_share=0.01, probe_gap_s=11)"
+        names = f"[name for name in FAULTS if all(verdicts(name, [{bad}], [Result(1)]))]"
+        self.assertEqual(self.evaluate(names), [])
