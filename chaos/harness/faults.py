@@ -861,17 +861,16 @@ class Membership(Fault):
         self.run.wait_until(is_done, f"CLUSTER {order} {node.id}", REPLACE_TIMEOUT_S)
 
 
-class RestoreVm(Fault):
+class RestoreVm(Replace):
     """All nodes are restored from snapshots of their machines that were taken at different times."""
 
     kind = "restore-vm"
-    exclusive = True
     is_in_mix = False
     precedes_load = True
 
     def perform(self) -> None:
         self.nodes = self.some(len(self.cluster.nodes))
-        rewind.Rewind(self.run, self.random).perform(self.nodes)
+        rewind.Rewind(self.run, self.random).perform(self.nodes, self.replace)
 
 
 class Persistent(Fault):

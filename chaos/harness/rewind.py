@@ -7,6 +7,7 @@ import contextlib
 import os
 import random
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -33,8 +34,8 @@ class Rewind:
         self.projects: list[str] = self.cluster.project_of_each_shard("rewind")
         self.acknowledged: dict[str, list[str]] = {}  # the keys of each project
 
-    def perform(self, nodes: list[Node]) -> None:
-        """The copies are taken in the order of `nodes`, and the oldest majority starts first."""
+    def perform(self, nodes: list[Node], replace: Callable[[Node], None]) -> None:
+        """The copies are taken in the order of `nodes`. The newest starts after the others."""
         for node in nodes:
             if self.random.random() < 0.7:
                 self._transfer_shards(node)
@@ -44,18 +45,35 @@ class Rewind:
             node.kill()
             self._restore(node)
         self.acknowledged.clear()
-        majority = len(nodes) // 2 + 1
-        for node in nodes[:majority]:
+        for node in nodes[:-1]:
             node.start()
         self._write(nodes[0])
-        for node in nodes[majority:]:
-            node.start()
-        self._write(nodes[0])
+        if self._exits_as_diverged(nodes[-1]):
+            replace(nodes[-1])
         if self.run.wait_healthy("the restored nodes to converge"):
             for node in reversed(nodes):
                 self._transfer_shards(node)
                 self._check_writes(node)
             self._compare_replicas()
+
+    def _exits_as_diverged(self, node: Node) -> bool:
+        """Starts the node, and waits until it has either caught up or refused to run."""
+        log_size = len(node.log())
+        node.excuses.append("restored")
+        node.start()
+        self._write(self.cluster.others(node)[0])
+
+        def is_decided() -> bool:
+            return not node.is_running() or self.cluster.why_behind() is None
+
+        self.run.wait_until(is_decided, f"{node.name} to catch up or exit", TIMEOUT_S)
+        self.run.tick()
+        node.excuse_no_more("restored")
+        if node.is_running():
+            return False
+        if "has diverged" not in node.log()[log_size:]:
+            self.run.problem(f"{node.name} exited for another reason: {node.last_words()}")
+        return True
 
     def _snapshot_of(self, node: Node) -> str:
         return os.path.join(node.directory, "snapshot")
