@@ -47,6 +47,18 @@ bool assert_has_printed_trace(void) {
     return has_printed_trace != 0;
 }
 
+static void (*before_report)(void);
+
+void assert_set_prelude(void (*prelude)(void)) {
+    before_report = prelude;
+}
+
+static void begin_report(void) {
+    if (before_report != NULL) {
+        before_report();
+    }
+}
+
 _Noreturn static void explain_and_abort(void) {
     notes_print();
 #ifdef __GLIBC__
@@ -61,12 +73,14 @@ _Noreturn static void explain_and_abort(void) {
 }
 
 void assert_failed(const char *expression, const char *file, int line, const char *function) {
+    begin_report();
     fprintf(stderr, "assertion failed: %s (%s:%d, %s)\n", expression, file, line, function);
     explain_and_abort();
 }
 
 void assert_fatal(const char *format, ...) {
     va_list args;
+    begin_report();
     fprintf(stderr, "fatal: ");
     va_start(args, format);
     vfprintf(stderr, format, args);

@@ -20,6 +20,10 @@ _Noreturn void assert_failed(const char *expression, const char *file, int line,
  * example after a failed fsync. */
 _Noreturn void assert_fatal(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
+/* Sets a function that a failing thread calls before it prints anything. Call it before starting
+ * threads. */
+void assert_set_prelude(void (*prelude)(void));
+
 /* Returns true if an assertion has already printed a backtrace, so that the SIGABRT handler can
  * skip its own. Async-signal-safe. */
 bool assert_has_printed_trace(void);

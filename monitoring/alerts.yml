@@ -321,6 +321,13 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: logins are throttled after repeated failures: see the log"
+      - alert: InvokeKvLogLinesLost
+        expr: increase(invokekv_stderr_lost_lines_total[15m]) > 0 or min_over_time(invokekv_stderr_queued_bytes[5m]) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
+          summary: "{{ $labels.instance }}: standard error is blocked or has lost log lines, which can include audit records"
       - alert: InvokeKvProjectNearQuota
         # A full cache is normal. Earlier releases do not report evictable bytes.
         expr: |

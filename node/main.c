@@ -27,10 +27,12 @@
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/process/crash.h"
+#include "node/process/last_words.h"
 #include "node/process/logging.h"
 #include "node/process/mapped_faults.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
+#include "node/process/say_queue.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
 #include "node/scripts/fork_server_uv.h"
@@ -618,6 +620,9 @@ static int run(struct config *config) {
         (void)prctl(PR_SET_DUMPABLE, 0);
     }
     crash_install();
+    last_words_enable();
+    assert_set_prelude(last_words_begin);
+    say_use_queue();
     mapped_faults_install();
     (void)signal(SIGHUP, SIG_IGN); /* until there is something to reload */
     restrict_existing_files(config->data_dir);
@@ -633,6 +638,7 @@ static int run(struct config *config) {
         descriptors_ensure_limit(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
         say_error("cannot start", "reason=%s", redact(error.message).text);
+        last_words_begin();
         /* Nothing was promised to anybody yet: threads and files end with the process. */
         _Exit(EXIT_CANNOT_START);
     }
@@ -646,6 +652,7 @@ static int run(struct config *config) {
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
+    say_queue_drain();
     return EXIT_SUCCESS;
 }
 

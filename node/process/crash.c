@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
+#include "node/process/last_words.h"
 #include "node/process/release.h"
 #include "os/fs.h"
 
@@ -158,6 +159,7 @@ static void on_crash(int number, siginfo_t *info, void *context) {
     if (is_own && observer != NULL) {
         observer->on_crash(observer->data);
     }
+    last_words_begin();
     used = append(line, used, sizeof line, "level=error event=crash signal=");
     used = append(line, used, sizeof line, signal_name(number));
     if (number != SIGABRT) {

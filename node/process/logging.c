@@ -1,6 +1,7 @@
 #include "node/process/logging.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stddef.h>
@@ -13,6 +14,7 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "node/process/recent.h"
+#include "node/process/say_queue.h"
 #include "os/clock.h"
 
 static atomic_int current_level = SAY_INFO;
@@ -294,14 +296,50 @@ void say_detect_journal(void) {
     atomic_store(&has_priorities, is_journal(atomic_load(&descriptor)));
 }
 
+/* Returns the size of the prefix. */
+static size_t put_priority(char *line, enum say_level level) {
+    size_t size = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
+    memcpy(line, priorities[level], size);
+    return size;
+}
+
+static size_t format_gap(char line[SAY_GAP_LINE_SIZE], struct say_loss gap) {
+    enum say_level level = gap.audit_records > 0 ? SAY_ERROR : SAY_WARN;
+    size_t prefix = put_priority(line, level);
+    return prefix + say_format(line + prefix, SAY_GAP_LINE_SIZE - prefix, clock_wall_ms(), level,
+                               "log lines lost",
+                               "lines=%" PRIu64 " audit_records=%" PRIu64 " detail=%s", gap.lines,
+                               gap.audit_records,
+                               "standard error did not accept them; check the log collector");
+}
+
+void say_use_queue(void) {
+    say_queue_start(atomic_load(&descriptor), format_gap);
+}
+
+/* audit_log.c logs denials as warnings. */
+static enum say_class class_of(enum say_level level, const char *event) {
+    if (strcmp(event, "audit") != 0) {
+        return SAY_MESSAGE;
+    }
+    return level == SAY_WARN ? SAY_AUDITED_DENIAL : SAY_AUDITED_ACTION;
+}
+
+/* Write errors are ignored, because there is nowhere to report them. */
+static void write_directly(const char *line, size_t size) {
+    int fd = atomic_load_explicit(&descriptor, memory_order_relaxed);
+    ssize_t written;
+    do {
+        written = write(fd, line, size);
+    } while (written < 0 && errno == EINTR);
+}
+
 void say(enum say_level level, const char *event, const char *format, ...) {
     int saved_errno = errno;
     uint64_t unix_ms = clock_wall_ms();
 
-    int fd = atomic_load_explicit(&descriptor, memory_order_relaxed);
     char line[SAY_LINE_SIZE];
-    size_t prefix = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
-    memcpy(line, priorities[level], prefix);
+    size_t prefix = put_priority(line, level);
     struct arguments arguments;
     va_start(arguments.list, format);
     size_t size =
@@ -309,10 +347,8 @@ void say(enum say_level level, const char *event, const char *format, ...) {
     va_end(arguments.list);
 
     recent_log_add(unix_ms, slice_make(line + prefix, size));
-    /* Write errors are ignored, because there is nowhere to report them. */
-    ssize_t written;
-    do {
-        written = write(fd, line, prefix + size);
-    } while (written < 0 && errno == EINTR);
+    if (!say_queue_add(class_of(level, event), slice_make(line, prefix + size))) {
+        write_directly(line, prefix + size);
+    }
     errno = saved_errno;
 }

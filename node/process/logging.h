@@ -11,7 +11,8 @@
  *
  * Functions are called say_* since log_* belongs to the replicated log (raft/log/log.h).
  *
- * Threads: any. A line leaves in a single write(2), so lines of several threads do not mix. */
+ * Threads: any. A line leaves in a single write(2), so lines of several threads do not mix. That
+ * write blocks the caller, unless say_use_queue() has been called. */
 #pragma once
 
 #include <stdint.h>
@@ -30,6 +31,8 @@ enum say_level say_level(void);
 void say_set_descriptor(int fd);
 /* Prefixes each line with its syslog priority if the descriptor leads to the systemd journal. */
 void say_detect_journal(void);
+/* Passes all further lines through say_queue.h. Only the server calls this, and only once. */
+void say_use_queue(void);
 
 /* Writes the line at every log level. The macros below apply the level. */
 void say(enum say_level level, const char *event, const char *format, ...)

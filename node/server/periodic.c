@@ -10,6 +10,7 @@
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/standalone.h"
 #include "node/sessions/tracking/tracking.h"
+#include "node/telemetry/audit_backlog.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 
@@ -84,6 +85,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
     server->last_period_ms = now_ms;
     mem_trim(false);
     audit_log_tick(server->sessions.audit, now_ms);
+    audit_backlog_update(server->audit_backlog);
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);

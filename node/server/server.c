@@ -22,6 +22,7 @@
 #include "node/sessions/pubsub/publish.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/sign_in.h"
+#include "node/telemetry/audit_backlog.h"
 
 enum {
     STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers and pops */
@@ -262,6 +263,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     server->sessions.waiters = waiters_new(&server->sessions, seed);
     session_host_open_keyring(&server->sessions);
     server->sessions.audit = audit_log_new();
+    server->audit_backlog = audit_backlog_open(&server->local);
     server->sessions.slow_log = slow_log_new(config->node_id);
     server->sessions.busy_keys = busy_keys_new(clock_monotonic_ms());
     server->sessions.requests_until_sample = 1;
@@ -386,6 +388,7 @@ static void free_server(struct local_node *local) {
     }
     keyring_free(server->sessions.keyring);
     audit_log_free(server->sessions.audit);
+    audit_backlog_close(server->audit_backlog);
     mem_free(server->sessions.requests_at_reset);
     logins_free(server->sessions.logins);
     slow_log_free(server->sessions.slow_log);

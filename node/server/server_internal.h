@@ -82,6 +82,7 @@ struct server {
     struct digests *digests;
     uint64_t conflict_logged_ms;
     struct client_log *client_log;
+    struct audit_backlog *audit_backlog;
     struct memory_monitor *memory_monitor;
     struct recorder *recorder;
     struct health *health;

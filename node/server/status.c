@@ -6,6 +6,7 @@
 #include "node/cluster/join/restore_base.h"
 #include "node/metrics/readiness.h"
 #include "node/process/release.h"
+#include "node/process/say_queue.h"
 #include "node/process/slow_steps.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/blocking/waiters.h"
@@ -50,6 +51,10 @@ static void gather_resources(const struct server *server, struct status *to) {
     to->resident_peak_bytes = (uint64_t)usage.ru_maxrss * 1024;
     to->slow_loop_steps = slow_steps_count(SLOW_STEP_LOOP);
     to->slow_worker_steps = slow_steps_count(SLOW_STEP_WORKER);
+    const struct say_queue_stats output = say_queue_stats();
+    to->stderr_queued_bytes = output.queued_bytes;
+    to->stderr_lost_lines = output.lost.lines;
+    to->lost_audit_records = output.lost.audit_records;
     to->feed_bytes = feed_bytes(server->feed);
     to->log = log_stats(shards_log(server->shards));
     to->log_has_space = log_has_space(shards_log(server->shards));

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "node/process/last_words.h"
 #include "node/process/logging.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
@@ -212,6 +213,7 @@ static void fence_self(struct fences *fences) {
     save(fences);
     /* A graceful shutdown would let the requests in flight commit. */
     say_error("this node is fenced; exiting", "reason=%s", error.message);
+    last_words_begin();
     _Exit(EXIT_FAILURE);
 }
 
