@@ -57,11 +57,28 @@ const struct disk_usage *disk_usage(const struct disk_monitor *disk) {
     return &disk->usage;
 }
 
-/* Unflushed data will take about as much space as its entries or pages. */
-static uint64_t free_after_flush_bytes(const struct disk_monitor *disk) {
+/* Unflushed data will take about as much space as its entries, its pages or its growth. */
+static uint64_t wanted_bytes(const struct shard *shard) {
+    const struct machine_state *state = &shard->state;
+    if (state->stranded_bytes > 0) {
+        return UINT64_MAX;
+    }
+    return state->grown_bytes > state->unflushed_bytes ? state->grown_bytes
+                                                       : state->unflushed_bytes;
+}
+
+/* Data that can wait in memory must not stop a follower from storing its deletion. */
+static uint64_t promised_bytes(const struct shard *shard) {
+    return shard_has_expanded(shard) || shard->state.stranded_bytes > 0
+               ? shard->state.logged_bytes
+               : shard->state.unflushed_bytes;
+}
+
+static uint64_t free_after(const struct disk_monitor *disk,
+                           uint64_t (*bytes_of)(const struct shard *shard)) {
     uint64_t left = disk->usage.free_bytes;
     for (unsigned i = 0; i < shards_count(disk->shards); i++) {
-        uint64_t grows = shards_get(disk->shards, i)->state.unflushed_bytes;
+        uint64_t grows = bytes_of(shards_get(disk->shards, i));
         left -= grows < left ? grows : left;
     }
     return left;
@@ -77,13 +94,14 @@ void disk_measure(struct disk_monitor *disk, struct fs_space space) {
     bool was_low = usage->is_low;
     usage->free_bytes = space.free_bytes;
     usage->total_bytes = space.total_bytes;
-    set_free_after_flush(disk, free_after_flush_bytes(disk));
-    usage->is_tight = disk->free_after_flush_bytes < disk->min_free_bytes / 2 * 3;
-    usage->is_low = disk->free_after_flush_bytes < disk->min_free_bytes;
+    set_free_after_flush(disk, free_after(disk, promised_bytes));
+    uint64_t spare_bytes = free_after(disk, wanted_bytes);
+    usage->is_tight = spare_bytes < disk->min_free_bytes / 2 * 3;
+    usage->is_low = spare_bytes < disk->min_free_bytes;
     if (usage->is_low != was_low) {
         say_warn(usage->is_low ? "disk nearly full: refusing writes" : "disk space recovered",
-                 "free_bytes=%" PRIu64 " min_free_disk=%" PRIu64, usage->free_bytes,
-                 disk->min_free_bytes);
+                 "free_bytes=%" PRIu64 " min_free_disk=%" PRIu64 " free_after_flush=%" PRIu64,
+                 usage->free_bytes, disk->min_free_bytes, spare_bytes);
     }
 }
 
@@ -113,7 +131,7 @@ bool disk_fits_snapshot(const struct disk_monitor *disk, uint64_t size, uint64_t
     }
     /* The log needs some space during the transfer, and min_free_disk must be free afterwards. */
     return disk->usage.free_bytes >= needed + disk->min_free_bytes / 4 &&
-           free_after_flush_bytes(disk) + held >= size + disk->min_free_bytes;
+           free_after(disk, promised_bytes) + held >= size + disk->min_free_bytes;
 }
 
 static void allocate_on_pool(void *data) {

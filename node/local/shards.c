@@ -264,6 +264,7 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .snapshot_log_bytes = config->snapshot_log_bytes,
                                   .trailing_entries = (unsigned)config->trailing_entries,
                                   .catch_up_log_bytes = config->catch_up_log,
+                                  .min_free_bytes = config->min_free_disk,
                                   .quarantine_size = config->quarantine_size,
                                   .tick_ms = (unsigned)config->heartbeat_ms};
     shard.budget_bytes = shards->request_budget_bytes;

@@ -92,6 +92,8 @@ enum error_code machine_apply_until_full(struct machine *machine,
 uint64_t machine_applied_index(const struct machine *machine);
 /* Whether a gateway's latest writes to a project were postponed: see exec/credits.h. */
 bool machine_is_paused(const struct machine *machine, uint32_t gateway, struct slice project);
+/* Whether the project has a grant for a large write that it has not used yet. */
+bool machine_admits_large(const struct machine *machine, struct slice project);
 
 /* Searches for keys that expire up to `now_ms`, with bounded work, and puts a purge entry into the
  * empty buffer. The buffer stays empty if there is nothing to log. Changes no replicated state.
@@ -108,6 +110,8 @@ bool machine_entry_is_purge(struct slice payload);
 void machine_begin_flush(struct machine *machine);
 enum error_code machine_write_flush(struct machine *machine, struct error *error);
 enum error_code machine_end_flush(struct machine *machine, bool is_written, struct error *error);
+/* Records that the disk had no room for a flush. Sets state.lacks_space until one succeeds. */
+void machine_note_lack_of_space(struct machine *machine);
 bool machine_is_flushing(const struct machine *machine);
 /* Runs a complete flush, which also saves the results of compactions. Does nothing if everything is
  * flushed. machine_recount() and machine_close() begin with it. */

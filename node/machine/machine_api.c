@@ -29,6 +29,10 @@ bool machine_is_paused(const struct machine *machine, uint32_t gateway, struct s
     return credits_are_paused(&machine->executor.credits, gateway, project);
 }
 
+bool machine_admits_large(const struct machine *machine, struct slice project) {
+    return credits_admit_large(&machine->executor.credits, project);
+}
+
 void machine_set_read_time(struct machine *machine, uint64_t now_ms) {
     machine->catalog.read_time_ms = now_ms;
 }

@@ -102,6 +102,7 @@ struct shard_options {
     uint64_t snapshot_log_bytes; /* a shard's share of shard_log_budget() */
     unsigned trailing_entries;
     uint64_t catch_up_log_bytes; /* the limit for replay->missed_bytes */
+    uint64_t min_free_bytes;     /* min_free_disk */
     uint64_t quarantine_size;    /* The files of a larger replica are not kept after a rebuild. */
     unsigned tick_ms;            /* the minimum interval between expiry ticks */
     size_t feed_bytes;           /* the limit for one job's change events; 0 disables them */
@@ -291,6 +292,9 @@ void shard_flush(struct shard *shard);
 bool shard_is_flushing(const struct shard *shard);
 /* Whether the last flush or compaction failed, usually for lack of disk space. */
 bool shard_cannot_write_files(const struct shard *shard);
+/* Whether the unflushed entries have added much more data than their own size, which is all that
+ * admission has allowed for. The shard flushes such data only if the disk has room to spare. */
+bool shard_has_expanded(const struct shard *shard);
 
 /* While the disk is nearly full, the replica frees all the space that it can, including the entries
  * that it retains for slow followers. */

@@ -18,6 +18,7 @@ struct shard_applier {
     uint64_t next;     /* the index of the next entry to submit */
     uint64_t counted;  /* the last index that shard_count_entry() has seen */
     bool is_rewinding; /* The jobs in flight will apply nothing: see rewind_if_stopped(). */
+    uint64_t overfill_after_ms; /* see has_memory() */
     unsigned jobs_in_flight;
     uint64_t bytes_in_flight;
     bool is_fetching;     /* Entries are being read from the log's files. */
@@ -67,9 +68,12 @@ static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
 /* A small entry can write many megabytes, so only the job can tell when the memtable is full. The
  * entries that it has left are submitted again after a flush. */
 static void rewind_if_stopped(struct shard *shard, const struct job *job) {
+    enum { OVERFILL_RETRY_MS = 500 };
     if (job->state.applied_index < job->apply.entries[job->apply.n_entries - 1].index) {
         shard->applier->next = job->state.applied_index + 1;
         shard->applier->is_rewinding = true;
+        shard->applier->overfill_after_ms =
+            job->state.lacks_space ? shard_now_ms(shard) + OVERFILL_RETRY_MS : 0;
         shard_cancel_fetch(shard);
     }
 }
@@ -281,9 +285,15 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
              on_entries_fetched, fetch);
 }
 
+/* If the disk has no room for a flush, each job decides for itself (node/worker/job_memory.h). */
+static bool has_memory(const struct shard *shard) {
+    return !shard->state.is_full ||
+           (shard->state.lacks_space && shard_now_ms(shard) >= shard->applier->overfill_after_ms);
+}
+
 static bool can_apply(const struct shard *shard, uint64_t commit) {
     return !shard->stopped && shard->applier->next <= commit && !shard->applier->is_fetching &&
-           !shard->is_replacing && !shard_awaits_child(shard) && !shard->state.is_full &&
+           !shard->is_replacing && !shard_awaits_child(shard) && has_memory(shard) &&
            !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&

@@ -22,6 +22,7 @@ struct shard_flusher {
     bool is_writing;      /* The flush has frozen the memtable and is writing it. */
     uint64_t began_ms;    /* of the latest flush */
     uint64_t throttle_ms; /* of the flush in flight */
+    uint64_t live_bytes;  /* when that flush began */
     uint64_t due_ms;      /* the deadline for the next flush; 0 if nothing is unflushed */
     uint64_t last_applied_ms;
 
@@ -30,6 +31,13 @@ struct shard_flusher {
     bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
     uint64_t corrupt_until_ms; /* A compaction that hit corruption is not repeated before then. */
     uint64_t compact_again_ms; /* when has_compacted_all expires */
+
+    /* The latest flush that was larger than the free space: see note_overflow(). */
+    struct overflow {
+        uint64_t free_bytes;
+        uint64_t live_bytes;
+        uint64_t until_ms;
+    } overflow;
 
     uint64_t retry_after_ms; /* 0 unless the last job failed */
     uint64_t quiet_until_ms; /* limits how often such a failure is logged */
@@ -41,6 +49,7 @@ void shard_flusher_init(struct shard *shard) {
 
 void shard_flusher_reset(struct shard *shard) {
     shard->flusher->due_ms = 0;
+    shard->flusher->overflow = (struct overflow){0};
     shard->flusher->retry_after_ms = 0;
     shard->flusher->corrupt_until_ms = 0;
 }
@@ -55,6 +64,45 @@ bool shard_is_compacting(const struct shard *shard) {
 
 bool shard_cannot_write_files(const struct shard *shard) {
     return shard->flusher->retry_after_ms > 0;
+}
+
+/* Less than this makes no difference to a disk that has min_free_disk left. */
+static uint64_t negligible_bytes(const struct shard *shard) {
+    return shard->options.min_free_bytes / 8;
+}
+
+bool shard_has_expanded(const struct shard *shard) {
+    return shard->state.grown_bytes > shard->state.logged_bytes + negligible_bytes(shard);
+}
+
+static uint64_t live_bytes(const struct shard *shard) {
+    return shard->state.used_bytes + shard->state.page_bytes;
+}
+
+/* Each attempt at such a flush fills the disk for a moment, during which deletions fail. It is
+ * therefore repeated only rarely, unless the disk has gained space or data has been deleted. */
+static void note_overflow(struct shard *shard, uint64_t free_bytes) {
+    enum { OVERFLOW_RETRY_MS = 60000 };
+    if (free_bytes > negligible_bytes(shard) && free_bytes < shard->state.memtable_bytes) {
+        shard->flusher->overflow =
+            (struct overflow){.free_bytes = free_bytes,
+                              .live_bytes = shard->flusher->live_bytes,
+                              .until_ms = shard_now_ms(shard) + OVERFLOW_RETRY_MS};
+    }
+}
+
+/* Returns the free space without which a flush is not attempted. Followers stop storing entries
+ * below half of min_free_disk, so a flush that went that far would prevent the deletion of the data
+ * that it has written. */
+static uint64_t space_for_flush(const struct shard *shard) {
+    const struct overflow *overflow = &shard->flusher->overflow;
+    bool would_overflow = shard_now_ms(shard) < overflow->until_ms &&
+                          live_bytes(shard) + negligible_bytes(shard) >= overflow->live_bytes;
+    uint64_t for_retry = would_overflow ? overflow->free_bytes + negligible_bytes(shard) : 0;
+    uint64_t for_growth = shard_has_expanded(shard)
+                              ? shard->state.grown_bytes + shard->options.min_free_bytes / 4 * 3
+                              : 0;
+    return for_retry > for_growth ? for_retry : for_growth;
 }
 
 static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct job *job)) {
@@ -92,6 +140,7 @@ static void flush_ended(struct job *job) {
         CHECKED_ASSERT(job->flushed.applied_index >= shard->durable.applied_index);
         CHECKED_ASSERT(job->flushed.applied_index <= job->state.flushed_index);
         shard_set_durable(shard, &job->flushed, buffer_slice(&job->config));
+        shard->flusher->overflow = (struct overflow){0};
         shard->stats.checkpoints++;
         shard->stats.checkpoint_ms += shard_now_ms(shard) - shard->flusher->began_ms;
         shard_truncate_log(shard);
@@ -109,6 +158,12 @@ static void flush_written(struct job *job) {
     struct job *end = job_new(JOB_END_FLUSH, shard->options.number, flush_ended, shard);
     shard->flusher->is_writing = false;
     end->is_written = job_succeeded(shard, job, "flush the memtable");
+    /* A busy flush waits for a compaction or a manifest update, which need space too. */
+    end->lacked_space =
+        job->code == ERROR_NOSPACE || (job->code == ERROR_BUSY && shard->disk_is_low);
+    if (job->code == ERROR_NOSPACE) {
+        note_overflow(shard, job->overflowed_bytes);
+    }
     job_free(job);
     workers_submit(shard->options.workers, end);
 }
@@ -122,6 +177,8 @@ static void flush_begun(struct job *job) {
     if (has_begun) {
         struct job *write = job_new(JOB_WRITE_FLUSH, shard->options.number, flush_written, shard);
         write->throttle_ms = shard->stopped ? 0 : shard->flusher->throttle_ms;
+        write->needed_bytes = space_for_flush(shard);
+        shard->flusher->live_bytes = live_bytes(shard);
         workers_submit(shard->options.workers, write);
     } else {
         shard->flusher->is_flushing = false;

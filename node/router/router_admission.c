@@ -4,6 +4,17 @@
 #include "node/router/router_admission_internal.h"
 #include "node/router/router_internal.h"
 
+static enum stranding stranding(const struct route *route) {
+    return workers_stranding(route->shard->options.workers, route->number);
+}
+
+/* Deletions add tombstones, which must leave enough memory to apply a clear. */
+static bool lacks_room_for_tombstones(const struct route *route, struct slice command) {
+    return route->shard->state.stranded_bytes > 0 && stranding(route) == STRANDING_ONLY_CLEARS &&
+           !command_is_housekeeping(command) &&
+           !command_includes_trait(command, TRAIT_CLEARS | TRAIT_UNCOUNTED);
+}
+
 static bool refuses_growth(const struct route *route, bool grows) {
     struct router_port *port = &route->router->options.port;
     if (!log_has_space(route->shard->options.log) || group_needs_full_voter(route->shard->group)) {
@@ -11,7 +22,8 @@ static bool refuses_growth(const struct route *route, bool grows) {
     }
     return grows &&
            (port->disk_is_low(port->data, route->number) ||
-            shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
+            stranding(route) != STRANDING_TOLERATED || shard_cannot_write_files(route->shard) ||
+            !group_quorum_has_space(route->shard->group));
 }
 
 static bool fits_reserve(const struct route *route, size_t size) {
@@ -70,6 +82,9 @@ bool lead_lacks_space(struct route *route, struct slice command, bool may_use_re
         route->lead.reserve.ceiling = 0;
         return false;
     }
+    if (lacks_room_for_tombstones(route, command)) {
+        return true;
+    }
     bool has_reserve = may_use_reserve && use_reserve(route, command);
     return refuses_growth(route, !has_reserve && command_includes_trait(command, TRAIT_GROWS));
 }
@@ -101,6 +116,11 @@ int64_t *router_script_reserve_used(struct router *router, unsigned shard) {
     return &router->routes[shard].lead.reserve.script_bytes;
 }
 
+static bool only_clears(struct slice command) {
+    return command_includes_trait(command, TRAIT_CLEARS) &&
+           !command_includes_trait(command, TRAIT_GROWS);
+}
+
 /* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
  * exempt, because they are tiny and resolve unknown outcomes. */
 bool lead_lacks_memory(const struct route *route, const struct forward *forward) {
@@ -108,6 +128,8 @@ bool lead_lacks_memory(const struct route *route, const struct forward *forward)
     if ((forward->flags & FORWARD_FENCE) != 0) {
         return false;
     }
-    bool is_write = (forward->flags & FORWARD_WRITE) != 0;
-    return port->memory(port->data) >= (is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES);
+    enum memory_level level = port->memory(port->data);
+    return level >= MEMORY_NO_READS_OR_WRITES ||
+           (level >= MEMORY_NO_WRITES && (forward->flags & FORWARD_WRITE) != 0 &&
+            !only_clears(forward->command));
 }

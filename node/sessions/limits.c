@@ -453,9 +453,15 @@ enum error_code session_limits_check_memory(const struct session_host *host, boo
                      (unsigned long long)(used / MIB), (unsigned long long)(max / MIB));
 }
 
+static bool is_clear(const struct verb *verb) {
+    return verb->name[0] == 'f' &&
+           (strcmp(verb->name, "flushall") == 0 || strcmp(verb->name, "flushdb") == 0);
+}
+
+/* A clear counts as a read, because it may be the only way to free a memtable on a full disk. */
 static bool admit_memory(struct call *call, const struct verb *verb) {
     struct session *session = call->session;
-    bool is_write = (verb->flags & VERB_WRITE) != 0;
+    bool is_write = (verb->flags & VERB_WRITE) != 0 && !is_clear(verb);
     struct error error;
     if (session_limits_check_memory(session->host, is_write, &error) == ERROR_NONE) {
         return true;

@@ -10,6 +10,7 @@
 #include "node/machine/persist/recovery.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/files.h"
+#include "os/fs.h"
 
 /* Most jobs have few reads or results, and malloc() is much faster for blocks of up to 1 KiB. */
 enum { FIRST_CAPACITY = 8 };
@@ -235,8 +236,34 @@ static void run_read(struct job *job, struct machine *machine) {
     machine_set_read_time(machine, 0); /* applying an entry must use only that entry's time */
 }
 
+static void run_begin_flush(struct job *job, struct machine *machine) {
+    job->code = machine_save_manifest(machine, &job->error);
+    if (job->code == ERROR_NONE) {
+        machine_begin_flush(machine);
+    } else if (job->code == ERROR_NOSPACE) {
+        machine_note_lack_of_space(machine);
+    }
+}
+
+/* A node writes one flush at a time, so two shards cannot count on the same free space. */
+static enum error_code run_write_flush(struct job *job, struct machine *machine, const char *path) {
+    uint64_t free_bytes = fs_free_bytes(path);
+    if (free_bytes < job->needed_bytes) {
+        return error_set(
+            &job->error, ERROR_NOSPACE,
+            "the flush needs at least %llu bytes of disk space, but only %llu bytes are free",
+            (unsigned long long)job->needed_bytes, (unsigned long long)free_bytes);
+    }
+    enum error_code code = machine_write_flush(machine, &job->error);
+    job->overflowed_bytes = code == ERROR_NOSPACE ? free_bytes : 0;
+    return code;
+}
+
 static void run_end_flush(struct job *job, struct machine *machine) {
     job->code = machine_end_flush(machine, job->is_written, &job->error);
+    if (job->lacked_space || job->code == ERROR_NOSPACE) {
+        machine_note_lack_of_space(machine);
+    }
     if (job->code == ERROR_NONE && job->is_written) {
         job->flushed = machine_flushed(machine);
         buffer_append_slice(&job->config, machine_flushed_config(machine));
@@ -394,7 +421,7 @@ static void run_concurrent(struct job *job, struct machine *machine,
                            const struct machine_options *options) {
     switch (job->kind) {
     case JOB_WRITE_FLUSH:
-        job->code = machine_write_flush(machine, &job->error);
+        job->code = run_write_flush(job, machine, options->path);
         break;
     case JOB_COMPACT:
         machine_set_compaction_rate(machine, job->compaction.bytes_per_s);
@@ -436,10 +463,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
             machine_plan_purge(*machine, job->time_ms, job->restarts, &job->purge, &job->error);
         break;
     case JOB_BEGIN_FLUSH:
-        job->code = machine_save_manifest(*machine, &job->error);
-        if (job->code == ERROR_NONE) {
-            machine_begin_flush(*machine);
-        }
+        run_begin_flush(job, *machine);
         break;
     case JOB_END_FLUSH:
         run_end_flush(job, *machine);

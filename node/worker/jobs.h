@@ -177,9 +177,13 @@ struct job {
 
     /* JOB_END_FLUSH in: whether JOB_WRITE_FLUSH succeeded. */
     bool is_written;
+    bool lacked_space; /* why it did not */
 
-    /* JOB_WRITE_FLUSH in: how long the flush may be throttled. */
+    /* JOB_WRITE_FLUSH in: how long the flush may be throttled, and how much disk space must be free
+     * for it to begin. */
     uint64_t throttle_ms;
+    uint64_t needed_bytes;
+    uint64_t overflowed_bytes; /* out: the free space, if the flush began and found it too small */
 
     struct job_compaction compaction;
 

@@ -42,7 +42,11 @@ struct memory_permit {
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
     atomic_bool leads[LIMIT_SHARDS];
-    pthread_cond_t *wake[LIMIT_SHARDS]; /* NULL unless a thread is waiting */
+    pthread_cond_t *wake[LIMIT_SHARDS];      /* NULL unless a thread is waiting */
+    _Atomic uint64_t stranded[LIMIT_SHARDS]; /* changes only under the mutex, like the total */
+    _Atomic uint64_t stranded_total;
+    pthread_cond_t *awaits_room[LIMIT_SHARDS]; /* likewise NULL unless a thread is waiting */
+    bool is_closed;
 };
 
 struct memory_permit *memory_permit_new(void) {
@@ -232,6 +236,69 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
     }
     pthread_mutex_unlock(&permit->mutex);
     return is_unused;
+}
+
+/* Called with the mutex. */
+static void announce_room(struct memory_permit *permit) {
+    for (unsigned shard = 0; shard < LIMIT_SHARDS; shard++) {
+        if (permit->awaits_room[shard] != NULL) {
+            pthread_cond_signal(permit->awaits_room[shard]);
+        }
+    }
+}
+
+void memory_permit_set_stranded(struct memory_permit *permit, unsigned shard, uint64_t bytes) {
+    if (permit->stranded[shard] != bytes) {
+        pthread_mutex_lock(&permit->mutex);
+        permit->stranded_total += bytes - permit->stranded[shard];
+        permit->stranded[shard] = bytes;
+        announce_room(permit);
+        pthread_mutex_unlock(&permit->mutex);
+    }
+}
+
+uint64_t memory_permit_stranded_bytes(const struct memory_permit *permit) {
+    return permit->stranded_total;
+}
+
+bool memory_permit_is_stranded(const struct memory_permit *permit, unsigned shard) {
+    return permit->stranded[shard] > 0;
+}
+
+/* The rows of waiting shards do not count, because those cannot flush. */
+static bool has_room(const struct memory_permit *permit, uint64_t max_bytes) {
+    uint64_t bytes = permit->stranded_total;
+    for (unsigned shard = 0; shard < LIMIT_SHARDS && bytes > max_bytes; shard++) {
+        bytes -= permit->awaits_room[shard] != NULL ? permit->stranded[shard] : 0;
+    }
+    return bytes <= max_bytes || permit->is_closed;
+}
+
+void memory_permit_await_room(struct memory_permit *permit, unsigned shard, uint64_t max_bytes) {
+    pthread_cond_t wake;
+    pthread_cond_init(&wake, NULL);
+    pthread_mutex_lock(&permit->mutex);
+    permit->awaits_room[shard] = &wake;
+    while (!has_room(permit, max_bytes)) {
+        set_state(permit, PERMIT_FOR_ROWS, shard);
+        pass_on(permit);
+        while (!has_room(permit, max_bytes)) {
+            pthread_cond_wait(&wake, &permit->mutex);
+        }
+        pthread_mutex_unlock(&permit->mutex);
+        memory_permit_wait(permit, shard);
+        pthread_mutex_lock(&permit->mutex);
+    }
+    permit->awaits_room[shard] = NULL;
+    pthread_mutex_unlock(&permit->mutex);
+    pthread_cond_destroy(&wake);
+}
+
+void memory_permit_close(struct memory_permit *permit) {
+    pthread_mutex_lock(&permit->mutex);
+    permit->is_closed = true;
+    announce_room(permit);
+    pthread_mutex_unlock(&permit->mutex);
 }
 
 bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard) {

@@ -8,7 +8,10 @@
  * A read that cannot get the permit gives up, so that the shard serves other requests, and runs
  * again when the permit is offered to its shard. A leader likewise reserves the permit before it
  * logs a large write. An entry without a reservation, as on a follower, waits on its thread,
- * because its shard cannot do anything else before it. All functions are thread-safe. */
+ * because its shard cannot do anything else before it.
+ *
+ * Rows that the disk has no room for do not keep the permit, and are counted instead: see
+ * job_memory.h. All functions are thread-safe. */
 #pragma once
 
 #include <stdbool.h>
@@ -41,6 +44,16 @@ void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool ha
  * did. */
 bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
                            bool is_urgent);
+
+void memory_permit_set_stranded(struct memory_permit *permit, unsigned shard, uint64_t bytes);
+/* Returns the total of all shards. */
+uint64_t memory_permit_stranded_bytes(const struct memory_permit *permit);
+bool memory_permit_is_stranded(const struct memory_permit *permit, unsigned shard);
+/* Called by a job that has the permit. Lets other shards use the permit until at most `max_bytes`
+ * are stranded, and returns with it. */
+void memory_permit_await_room(struct memory_permit *permit, unsigned shard, uint64_t max_bytes);
+/* Ends all such waits, so that the node can shut down. */
+void memory_permit_close(struct memory_permit *permit);
 
 bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard);
 bool memory_permit_is_reserved(struct memory_permit *permit, unsigned shard);

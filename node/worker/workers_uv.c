@@ -195,20 +195,6 @@ bool workers_await_permit(const struct workers *workers, unsigned shard) {
     return memory_permit_is_queued(workers->permit, shard);
 }
 
-static bool acquire_permit(struct machine_work *work) {
-    const struct job *job = LIST_ENTRY(work, struct job, work);
-    if (memory_permit_try(work->permit_data, job->shard, job->kind == JOB_READ)) {
-        return true;
-    }
-    if (job->kind == JOB_READ) {
-        return false;
-    }
-    worker_set_blocked(job, true);
-    memory_permit_wait(work->permit_data, job->shard);
-    worker_set_blocked(job, false);
-    return true;
-}
-
 void workers_set_leader(struct workers *workers, unsigned shard, bool leads) {
     memory_permit_set_leader(workers->permit, shard, leads);
 }
@@ -225,18 +211,12 @@ bool workers_permit_is_reserved(const struct workers *workers, unsigned shard) {
     return memory_permit_is_reserved(workers->permit, shard);
 }
 
-unsigned workers_share_shift(const struct workers *workers) {
-    return budget_share_shift(workers->n_shards);
+enum stranding workers_stranding(const struct workers *workers, unsigned shard) {
+    return stranding_of(workers->permit, workers->options[shard].budget_bytes);
 }
 
-static void settle_permit(struct workers *workers, const struct job *job) {
-    if (memory_permit_holder(workers->permit) != job->shard || job->kind == JOB_INSTALL) {
-        return;
-    }
-    if (job->kind == JOB_END_FLUSH && !job->has_halted) {
-        machine_free_flushed_rows(workers->machines[job->shard]);
-    }
-    memory_permit_end_job(workers->permit, job->shard, job->state.is_full);
+unsigned workers_share_shift(const struct workers *workers) {
+    return budget_share_shift(workers->n_shards);
 }
 
 static void reclaim_permit(struct workers *workers) {
@@ -290,12 +270,14 @@ static void run_job(void *data, struct job *job) {
         job->work.paused_project = jobs->long_reads.project;
     }
     uint64_t began_ms = clock_coarse_ms();
-    job->work.acquire_permit = acquire_permit;
-    job->work.permit_data = workers->permit;
+    struct job_memory memory = {.permit = workers->permit,
+                                .machine = &workers->machines[job->shard],
+                                .budget_bytes = workers->options[job->shard].budget_bytes};
+    job_memory_begin(&memory, job);
     job->work.unreserved_bytes =
-        budget_share_bytes(workers->options[job->shard].budget_bytes, workers_share_shift(workers));
+        budget_share_bytes(memory.budget_bytes, workers_share_shift(workers));
     run_on_thread(workers, job);
-    settle_permit(workers, job);
+    job_memory_end(&memory, job);
     report_if_slow(job, began_ms);
     if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
         measure_extra_work(job, clock_coarse_ms() - began_ms);
@@ -335,12 +317,20 @@ static void waker_closed(void *context) {
     closed(data);
 }
 
+/* The last flush must not take the space that deletions need after the restart. */
+static bool has_deferred_flush(const struct machine *machine) {
+    const struct machine_state state = machine_state(machine);
+    return state.lacks_space && state.grown_bytes > state.logged_bytes;
+}
+
 static void finish_close(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_workers; i++) {
         worker_stop(workers->pool[i]);
     }
     for (unsigned i = 0; i < workers->n_shards; i++) {
-        bool must_not_flush = workers->jobs[i].is_halted && workers->machines[i] != NULL;
+        bool must_not_flush =
+            workers->machines[i] != NULL &&
+            (workers->jobs[i].is_halted || has_deferred_flush(workers->machines[i]));
         (must_not_flush ? machine_abandon : machine_close)(workers->machines[i]);
     }
     pthread_mutex_destroy(&workers->done_mutex);
@@ -699,8 +689,9 @@ static bool try_run_inline(struct workers *workers, struct worker *worker, unsig
     struct list_node *node;
     struct ownership *ownership = &workers->ownerships[shard];
     const struct shard_jobs *jobs = &workers->jobs[shard];
-    /* Only a job on the thread can notice that the shard no longer needs the permit. */
+    /* Only a job on the thread can take the permit, or notice that it is no longer needed. */
     if (jobs->has_heavy || memory_permit_holder(workers->permit) == shard ||
+        memory_permit_is_stranded(workers->permit, shard) ||
         !ownership_borrow(ownership, jobs->n_dispatched > 0)) {
         return false;
     }
@@ -759,6 +750,7 @@ void workers_close(struct workers *workers, void (*closed)(void *data), void *da
     workers->closed = closed;
     workers->closed_data = data;
     workers->closing = true;
+    memory_permit_close(workers->permit);
     workers_unthrottle_flushes(workers);
     waker_wake(workers->waker);
 }

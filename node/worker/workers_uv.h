@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "base/shard_set.h"
+#include "node/worker/job_memory.h"
 #include "node/worker/worker.h"
 
 struct uv_loop_s;
@@ -48,11 +49,12 @@ bool workers_have_waiting(const struct workers *workers);
 
 /* Whether the shard is in line for the permit of memory_permit.h. */
 bool workers_await_permit(const struct workers *workers, unsigned shard);
-/* See memory_permit.h and budget_share_shift(). */
+/* See memory_permit.h, job_memory.h and budget_share_shift(). */
 void workers_set_leader(struct workers *workers, unsigned shard, bool leads);
 bool workers_permit_has_stalled(const struct workers *workers);
 bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_script);
 bool workers_permit_is_reserved(const struct workers *workers, unsigned shard);
+enum stranding workers_stranding(const struct workers *workers, unsigned shard);
 unsigned workers_share_shift(const struct workers *workers);
 /* See worker_long_steps(). It also advances while an entry waits for that permit. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);

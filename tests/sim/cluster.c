@@ -99,6 +99,11 @@ static void make_config(const struct node *node, struct config *config) {
         set(config, "scrub_interval=%llu", (unsigned long long)options.scrub_interval_ms);
         set(config, "quarantine_size=1MiB");
     }
+    if (options.has_small_budget) {
+        set(config, "max_value=1MiB");
+        set(config, "max_memory=256MiB");
+        config->memory_limit = 72 * MIB;
+    }
     if (options.n_zones > 0) {
         set(config, "zone=z%u", sim_placement_zone_of(node));
     }

@@ -53,6 +53,7 @@ struct cluster_options {
     uint64_t request_timeout_ms;
     uint64_t default_quota;
     unsigned min_free_mib; /* min_free_disk; 0 for the default */
+    bool has_small_budget; /* A request may use 16 MiB, and a value 1 MiB. */
     unsigned replicas;     /* initial value; see places.h */
     unsigned n_zones;      /* assigned round-robin; 0 for no zones */
     uint64_t repair_after_ms;

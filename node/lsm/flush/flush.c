@@ -6,6 +6,7 @@
 #include "base/threshold.h"
 #include "node/lsm/output/blob_writer.h"
 #include "node/lsm/output/run_writer.h"
+#include "os/files.h"
 
 /* ---- beginning ---- */
 
@@ -110,10 +111,32 @@ static enum error_code write_rows(struct flush_writer *writer, struct error *err
     return code;
 }
 
-static void abandon(struct flush_writer *writer) {
+/* Compaction removes files only gradually, and meanwhile the log would have no room for the
+ * deletions that the flush needs. */
+static void remove_output(struct lsm *lsm, struct version_edit *edit) {
+    unsigned n = edit->n_files + edit->n_values;
+    char **paths = mem_zalloc(n + 1, sizeof *paths);
+    for (unsigned i = 0; i < n; i++) {
+        paths[i] = i < edit->n_files
+                       ? lsm_file_path(lsm, FILE_SSTABLE, edit->files[i]->number)
+                       : lsm_file_path(lsm, FILE_BLOB, edit->values[i - edit->n_files]->number);
+    }
+    struct lsm_file *gone = NULL;
+    pthread_mutex_lock(&lsm->lock);
+    version_edit_free(edit, &gone);
+    pthread_mutex_unlock(&lsm->lock);
+    lsm_release_files(lsm, gone);
+    for (unsigned i = 0; i < n; i++) {
+        (void)files_remove(paths[i], "", NULL); /* Otherwise, the next start removes it. */
+        mem_free(paths[i]);
+    }
+    mem_free(paths);
+}
+
+static void abandon(struct flush_writer *writer, enum error_code code) {
     run_writer_abandon(&writer->run);
     blob_writer_abandon(&writer->values);
-    lsm_discard_edit(writer->lsm, &writer->edit);
+    (code == ERROR_NOSPACE ? remove_output : lsm_discard_edit)(writer->lsm, &writer->edit);
 }
 
 enum error_code lsm_flush_write(struct lsm *lsm, struct error *error) {
@@ -145,7 +168,7 @@ enum error_code lsm_flush_write(struct lsm *lsm, struct error *error) {
     code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.edit, error) : code;
     code = code == ERROR_NONE ? run_writer_end(&writer.run, &writer.edit, error) : code;
     if (code != ERROR_NONE) {
-        abandon(&writer);
+        abandon(&writer, code);
         return code;
     }
     pthread_mutex_lock(&lsm->lock);

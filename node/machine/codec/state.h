@@ -59,6 +59,11 @@ struct machine_state {
     uint64_t replay_us;        /* see machine_apply() */
     uint64_t change_us;        /* growth of replay_us if every unflushed row changes again */
     uint64_t unflushed_bytes;  /* of the unflushed entries or pages, which predicts file growth */
+    uint64_t memtable_bytes;   /* the memory of the unflushed rows */
+    uint64_t logged_bytes;     /* of the unflushed entries alone */
+    uint64_t grown_bytes;      /* the net growth of the live data since the last flush */
+    bool lacks_space;          /* see machine_note_lack_of_space() */
+    uint64_t stranded_bytes;   /* while lacks_space holds, the memory beyond that of is_full */
     int64_t wall_offset_ms;    /* see machine_set_wall_offset(); not replicated */
 
     uint64_t scripts; /* the part of `keys` that is cached scripts */
@@ -105,6 +110,9 @@ struct machine_work {
     /* Unless NULL, this is called before an entry or a read holds more than `unreserved_bytes`. It
      * may wait. It may return false only for a read, which then pauses. */
     bool (*acquire_permit)(struct machine_work *work);
+    /* Unless NULL, this is called before machine_apply_until_full() stops at an entry. It may wait,
+     * and returns true if the entry is to be applied anyway. */
+    bool (*may_overfill)(struct machine_work *work, const struct machine_entry *entry);
     void *permit_data;
     uint64_t unreserved_bytes;
     /* The entry that is being applied, and its operation (from 1; 0 between operations). Other

@@ -312,6 +312,10 @@ uint64_t executor_change_us(const struct executor *executor) {
            (memory.n_changed - memory.n_changed_stored) * REPLAY_NEW_US;
 }
 
+static bool may_overfill(struct machine_work *work, const struct machine_entry *entry) {
+    return work != NULL && work->may_overfill != NULL && work->may_overfill(work, entry);
+}
+
 enum error_code executor_apply(struct executor *executor, const struct machine_entry *entries,
                                unsigned n, const struct apply_options *options,
                                struct error *error) {
@@ -320,7 +324,8 @@ enum error_code executor_apply(struct executor *executor, const struct machine_e
     executor->keyspace->is_applying = true;
     for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
         const struct lsm_memory memory = lsm_memory(executor->keyspace->lsm);
-        if (memory.changed_bytes + memory.frozen_bytes > options->unflushed_limit) {
+        if (memory.changed_bytes + memory.frozen_bytes > options->unflushed_limit &&
+            !may_overfill(executor->keyspace->work, &entries[i])) {
             break;
         }
         code = apply_entry(executor, &entries[i], options, error);

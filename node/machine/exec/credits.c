@@ -198,6 +198,18 @@ bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct 
     return find(credits, &account, &at) && credits->accounts[at].is_paused;
 }
 
+bool credits_admit_large(const struct credits *credits, struct slice project) {
+    const struct credit_account first = other_gateways(digest_seed(project_owner(project)));
+    size_t at;
+    (void)find(credits, &first, &at);
+    for (; at < credits->n && credits->accounts[at].project == first.project; at++) {
+        if (credits->accounts[at].admits_large) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- eviction credits ---- */
 
 /* The account has a signed credit, and counts as paused so that renewals keep it. */

@@ -73,6 +73,8 @@ void credits_grant(struct credits *credits, uint32_t gateway, const struct comma
 void credits_charge(struct credits *credits, struct account_holder holder,
                     const struct command *command, const struct budget *budget, size_t reply_bytes);
 bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project);
+/* Whether any account of the project would admit a large write. */
+bool credits_admit_large(const struct credits *credits, struct slice project);
 
 /* A project's eviction credit (eviction.c) is one more account, which all gateways share. */
 int64_t credits_eviction_credit(const struct credits *credits, struct slice project);

@@ -50,6 +50,10 @@ static void save_meta(struct machine *machine) {
                     SQL_NUMBER(machine->catalog.projects.last_id));
 }
 
+void machine_note_lack_of_space(struct machine *machine) {
+    machine->lacks_space = true;
+}
+
 bool machine_is_flushing(const struct machine *machine) {
     return machine->is_flushing;
 }
@@ -114,6 +118,7 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
         struct buffer before = machine->flushed_config;
         machine->flushed = machine->flush.state;
         machine->may_have_wrong_digests = false;
+        machine->lacks_space = false;
         machine->flushed_config = machine->flush_config;
         machine->flush_config = before;
         machine->keyspace.replay_us -= machine->flush.replay_us;

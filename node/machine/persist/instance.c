@@ -102,6 +102,19 @@ static uint64_t unflushed_limit(const struct machine *machine) {
     return unflushed_target(machine) + unflushed_target(machine) / 4;
 }
 
+static uint64_t excess(uint64_t bytes, uint64_t base) {
+    return bytes > base ? bytes - base : 0;
+}
+
+/* The quota counts the elements of collections too, so the two measures overlap. */
+static uint64_t grown_bytes(const struct machine *machine, uint64_t unflushed_memory) {
+    const struct machine_state *state = &machine->catalog.state;
+    uint64_t used = excess(state->used_bytes, machine->flushed.used_bytes);
+    uint64_t pages = excess(state->page_bytes, machine->flushed.page_bytes);
+    uint64_t grown = used > pages ? used : pages;
+    return grown < unflushed_memory ? grown : unflushed_memory;
+}
+
 struct machine_state machine_state(const struct machine *machine) {
     struct machine_state state = machine->catalog.state;
     struct lsm_memory memory = lsm_memory(machine->keyspace.lsm);
@@ -118,6 +131,11 @@ struct machine_state machine_state(const struct machine *machine) {
     /* Changed pages can be far larger than the entries that changed them. */
     uint64_t pages = both < state.page_bytes ? both : state.page_bytes;
     state.unflushed_bytes = machine->unflushed_bytes > pages ? machine->unflushed_bytes : pages;
+    state.memtable_bytes = both;
+    state.logged_bytes = machine->unflushed_bytes;
+    state.grown_bytes = grown_bytes(machine, both);
+    state.lacks_space = machine->lacks_space;
+    state.stranded_bytes = machine->lacks_space ? excess(both, unflushed_limit(machine)) : 0;
     state.projects = machine->catalog.projects.count - machine->catalog.projects.n_unreported;
     state.sessions = machine->executor.once.count;
     state.session_bytes = machine->executor.once.bytes;

@@ -30,6 +30,7 @@ struct machine {
      */
     bool may_have_wrong_digests;
     bool is_flushing;
+    bool lacks_space;
     bool is_busy;                 /* the tables are being written: see ownership.h */
     struct flush flush;           /* the running flush */
     struct machine_state flushed; /* as of the last finished flush */

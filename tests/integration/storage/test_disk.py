@@ -8,7 +8,7 @@ from harness.case import ClusterTest, quick
 from harness.cluster import Options
 from harness.disk import DiskFaults, SmallDisk
 from harness.load import Load
-from harness.resp import ReplyError
+from harness.resp import ReplyError, projects_of_shards
 from harness.wait import wait_for
 
 MIB = 1 << 20
@@ -68,6 +68,42 @@ class FullDiskTest(ClusterTest):
         cluster.wait_caught_up()
         for node in cluster.nodes:
             self.assertEqual(load.lost(node), [])
+
+    @quick
+    def test_a_write_that_expands_beyond_the_free_space(self):
+        """Its rows stay in memory, also after a restart, and reads and clears keep working."""
+        cluster = self.make_cluster(
+            1, shards=2, segment_size="2MiB", min_free_disk="16MiB", shard_cache="2MiB",
+            max_memory="0" if Options.sanitizer() else "256MiB",
+        )
+        node, disk = cluster[1], SmallDisk(cluster[1].data, 128)
+        cluster.disks.append(disk)
+        cluster.start()
+        distant, crowded = projects_of_shards(2)
+        with node.client(distant) as client:
+            for number in range(14):
+                client.call("HSET", "pages", number, "x" * MIB)
+        disk.fill(leave_bytes=48 * MIB)
+        bitmaps = [("SETBIT", f"day:{day}", 2**27 - 1, 1) for day in range(5)]
+        with node.client(crowded) as client:
+            self.assertEqual(client.pipeline([("MULTI",), *bitmaps, ("EXEC",)])[-1], [0] * 5)
+        node.wait_for_log("the flush needs")
+
+        def expect_service():
+            with node.client(crowded) as client:
+                self.assertEqual(client.call("DEL", "missing"), 0)
+                self.assertEqual(client.call("GETBIT", "day:4", 2**27 - 1), 1)
+            with node.client(distant) as client:
+                self.assertEqual(len(client.call("HVALS", "pages")), 14)
+            self.assertTrue(self._is_refused(node))
+
+        expect_service()
+        node.kill()
+        cluster.start()
+        expect_service()
+        with node.client(crowded) as client:
+            self.assertEqual(client.call("FLUSHALL"), "OK")
+        wait_for(lambda: not self._is_refused(node), "writes to be taken again", 30)
 
     def test_written_full_by_clients(self):
         """Clients themselves fill the disk: the node stops them in time, survives a restart on the

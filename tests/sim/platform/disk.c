@@ -213,6 +213,10 @@ int disk_sync_dir(struct disk *disk, const char *dir) {
     return 0;
 }
 
+void disk_commit_dir(struct disk *disk, const char *dir) {
+    persist_dir_changes(disk, dir, SIZE_MAX);
+}
+
 static void make_root(struct disk *disk) {
     struct inode *root;
     uint64_t capacity = disk->capacity;

@@ -109,6 +109,10 @@ int disk_unlink(struct disk *disk, const char *path);
 unsigned disk_count_names(const struct disk *disk, const struct inode *inode);
 bool disk_has_entries(const struct disk *disk, const char *dir);
 int disk_sync_dir(struct disk *disk, const char *dir);
+/* Does the same without a call, as a journal does periodically. Removed files then free their
+ * space.
+ */
+void disk_commit_dir(struct disk *disk, const char *dir);
 /* Returns all bytes of the file, to inspect or corrupt them. */
 uint8_t *inode_bytes(struct inode *inode);
 /* Flips bits of one byte, both in the page cache and on the disk. */

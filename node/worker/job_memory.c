@@ -1,0 +1,102 @@
+#include "node/worker/job_memory.h"
+
+#include "node/worker/worker.h"
+
+enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_bytes) {
+    uint64_t bytes = memory_permit_stranded_bytes(permit);
+    return bytes > budget_bytes / 4 * 5 ? STRANDING_ONLY_CLEARS
+           : bytes > budget_bytes / 2   ? STRANDING_NO_GROWTH
+                                        : STRANDING_TOLERATED;
+}
+
+/* Returns whether the entry can add as much data as the budget allows. Unless `is_large` is
+ * set, that takes a grant, either in the state or earlier in the entry. */
+static bool may_add_budget(const struct machine *machine, struct slice payload, bool is_large) {
+    struct command_batch batch;
+    if (command_batch_decode(payload, &batch, NULL) != ERROR_NONE) {
+        return false;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        struct slice bytes = command_batch_next_bytes(&batch);
+        struct command grant;
+        is_large |= command_is(bytes, COMMAND_GRANT_CREDIT) &&
+                    command_decode(bytes, &grant, NULL) == ERROR_NONE &&
+                    (grant.flags & COMMAND_FLAG_LARGE) != 0;
+        if (command_includes_trait(bytes, TRAIT_GROWS) &&
+            (is_large || machine_admits_large(machine, command_project(bytes)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns how much may be stranded when the entry runs. A leader has already judged its own entries
+ * when it admitted them, and all clients of its shard would wait for them. */
+static uint64_t stranded_bytes_max(const struct job *job, uint64_t index, bool is_large) {
+    const struct job_memory *memory = job->work.permit_data;
+    const struct job_entry *entry = job_find_entry(job, index);
+    bool needs_budget = entry != NULL && entry->kind == MACHINE_COMMANDS &&
+                        entry->term != job->reply_term &&
+                        may_add_budget(*memory->machine, payload_slice(entry->payload), is_large);
+    return memory->budget_bytes / 2 + (needs_budget ? 0 : memory->budget_bytes);
+}
+
+static void wait_for_permit(struct memory_permit *permit, const struct job *job) {
+    if (!memory_permit_try(permit, job->shard, false)) {
+        worker_set_blocked(job, true);
+        memory_permit_wait(permit, job->shard);
+        worker_set_blocked(job, false);
+    }
+}
+
+static bool acquire_permit(struct machine_work *work) {
+    const struct job *job = LIST_ENTRY(work, struct job, work);
+    const struct job_memory *memory = work->permit_data;
+    if (job->kind == JOB_READ) {
+        return memory_permit_try(memory->permit, job->shard, true);
+    }
+    wait_for_permit(memory->permit, job);
+    if (!memory->is_overfilling && memory_permit_stranded_bytes(memory->permit) > 0) {
+        worker_set_blocked(job, true);
+        memory_permit_await_room(memory->permit, job->shard,
+                                 stranded_bytes_max(job, work->index, true));
+        worker_set_blocked(job, false);
+    }
+    return true;
+}
+
+/* The shard stops between entries instead of waiting for room, because it has to retry its flush.
+ */
+static bool may_overfill(struct machine_work *work, const struct machine_entry *entry) {
+    const struct job *job = LIST_ENTRY(work, struct job, work);
+    struct job_memory *memory = work->permit_data;
+    const struct machine_state state = machine_state(*memory->machine);
+    if (!state.lacks_space) {
+        return false;
+    }
+    wait_for_permit(memory->permit, job);
+    memory->is_overfilling = true;
+    memory_permit_set_stranded(memory->permit, job->shard, state.stranded_bytes);
+    return memory_permit_stranded_bytes(memory->permit) <=
+           stranded_bytes_max(job, entry->index, false);
+}
+
+void job_memory_begin(struct job_memory *memory, struct job *job) {
+    job->work.acquire_permit = acquire_permit;
+    job->work.may_overfill = may_overfill;
+    job->work.permit_data = memory;
+}
+
+/* The rows are counted before the permit passes on, so that its next holder sees them. */
+void job_memory_end(const struct job_memory *memory, const struct job *job) {
+    bool is_holder = memory_permit_holder(memory->permit) == job->shard;
+    if (job->kind == JOB_END_FLUSH && !job->has_halted &&
+        (is_holder || memory_permit_is_stranded(memory->permit, job->shard))) {
+        machine_free_flushed_rows(*memory->machine);
+    }
+    memory_permit_set_stranded(memory->permit, job->shard, job->state.stranded_bytes);
+    if (is_holder && job->kind != JOB_INSTALL) {
+        memory_permit_end_job(memory->permit, job->shard,
+                              job->state.is_full && !job->state.lacks_space);
+    }
+}

@@ -1,0 +1,36 @@
+/* Decides when a job may use more memory than its shard's share or memtable.
+ *
+ * A small write can create more data than the disk has room for, and nobody knows that before it is
+ * committed. Its rows are then *stranded* in the memtable. If the shard waited for a flush, as it
+ * usually does, it could never apply the deletion that makes the flush possible, and would keep the
+ * permit (memory_permit.h) from all others.
+ *
+ * Such a shard therefore releases the permit, and takes it again for each job that adds to its
+ * memtable. Instead, the node limits the stranded memory of all shards, in units of a request's
+ * budget:
+ *
+ *     above 1/2   Leaders refuse writes that add data. Large ones that are already logged wait.
+ *     above 5/4   The leaders of those shards accept only clears and administrative commands.
+ *     above 3/2   Those shards apply no entry, and other shards no large one.
+ *
+ * This decides only when an entry is applied, so it can differ between replicas. */
+#pragma once
+
+#include "node/worker/jobs.h"
+#include "node/worker/memory_permit.h"
+
+enum stranding { STRANDING_TOLERATED, STRANDING_NO_GROWTH, STRANDING_ONLY_CLEARS };
+
+enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_bytes);
+
+/* The caller sets the first three fields, and keeps the struct until the job has ended. */
+struct job_memory {
+    struct memory_permit *permit;
+    struct machine *const *machine;
+    uint64_t budget_bytes;
+    bool is_overfilling; /* The job has the permit, and the limit was checked before its entry. */
+};
+
+/* The thread that runs a job calls these before and after it. */
+void job_memory_begin(struct job_memory *memory, struct job *job);
+void job_memory_end(const struct job_memory *memory, const struct job *job);
