@@ -103,10 +103,10 @@ class UndoClearTest(Places, Archives):
         """A replacement at that time deletes everything, and says so before it does."""
         self.begin()
         self.shop.call("FLUSHDB")
-        self.shop.call("SET", "new", "after")
         self.node.wait_for_log("action=project.clear")
         audited = re.search(r"time=(\S+) .*action=project.clear", self.node.log())[1]
         self.run_cli("backup", self.conf)  # The newest backup no longer has the keys.
+        self.shop.call("SET", "new", "after")  # A restore includes all of the clear's millisecond.
         self.assertEqual(self.json(*self.words("--dry-run"))["restorable"], 1)
 
         tools = ("--node-config", self.node.config_path, "--program", Options.binary)
