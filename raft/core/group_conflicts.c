@@ -4,10 +4,11 @@
  * Two logs *conflict* if they have different entries at the same term and index, or if a leader
  * lacks an entry that a follower has committed. The leader then stops replicating to that follower
  * for the rest of its term. A conflict does not show which side is the minority, so only a leader
- * that still has a quorum afterwards declares the follower *diverged*.
+ * that still has a quorum afterwards sends the follower one of its entries. The follower has
+ * *diverged* if its own entry contradicts that one.
  *
- * That also requires two entries that were compared. A leader whose log merely ends too early may
- * be a replica that a forced recovery has superseded, and the follower may be the recovered one. */
+ * It is not enough that the leader's log ends too early. That leader may be a replica that a forced
+ * recovery has superseded, and the follower may be the recovered one. */
 #include "raft/core/group_internal.h"
 #include "raft/core/quorum.h"
 #include "raft/log/fingerprint.h"
@@ -80,19 +81,20 @@ struct raft_entry_id group_reference_for(const struct group *group, uint64_t to,
     if (!raft_wire_may_have_reference(wire->kind) || !peer_compares_entries(group, to)) {
         return none;
     }
-    bool is_append = wire->kind == PEER_MESSAGE_APPEND;
-    const struct raft_entry_id id =
-        own_entry(group, is_append ? wire->append.prev_index : group_commit_index(group));
+    uint64_t index = wire->kind == PEER_MESSAGE_APPEND     ? wire->append.prev_index
+                     : wire->kind == PEER_MESSAGE_CONFLICT ? wire->conflict.index
+                                                           : group_commit_index(group);
+    const struct raft_entry_id id = own_entry(group, index);
     return id.term != 0 ? id : none;
 }
 
 /* The leader's next heartbeat causes another attempt. */
 static void send_conflict(struct group *group, uint64_t to, struct group_conflict conflict,
-                          bool has_diverged) {
+                          bool is_from_leader) {
     struct raft_wire wire = {.kind = PEER_MESSAGE_CONFLICT};
     wire.conflict.leader_term = conflict.term;
     wire.conflict.index = conflict.index;
-    wire.conflict.has_diverged = has_diverged;
+    wire.conflict.is_from_leader = is_from_leader;
     if (group->votes_pending == 0 && peer_compares_entries(group, to)) {
         group_send_wire(group, to, &wire);
     }
@@ -133,13 +135,10 @@ static bool leads_in(const struct group *group, uint64_t term) {
 
 static void note_conflict(struct group *group, uint64_t node, uint64_t index) {
     struct group_peer *peer = group_peer_of(group, node);
-    bool is_compared = index <= group_last_index(group);
-    if (peer == NULL ||
-        (group_has_conflict_with(group, peer) && (peer->conflict_is_compared || !is_compared))) {
+    if (peer == NULL || group_has_conflict_with(group, peer)) {
         return;
     }
     peer->conflict = (struct group_conflict){.term = group_term(group), .index = index};
-    peer->conflict_is_compared = is_compared;
     peer->conflict_ms = group->now_ms;
     group_forget_peer(peer);
     report(group, GROUP_CONFLICT, node, index);
@@ -168,8 +167,11 @@ bool group_has_conflict_with(const struct group *group, const struct group_peer 
 }
 
 void group_announce_conflict(struct group *group, const struct group_peer *peer) {
-    if (peer->conflict_is_compared && has_quorum_since(group, peer->conflict_ms)) {
-        send_conflict(group, peer->id, peer->conflict, true);
+    struct group_conflict conflict = peer->conflict;
+    uint64_t last = group_last_index(group);
+    conflict.index = conflict.index < last ? conflict.index : last;
+    if (has_quorum_since(group, peer->conflict_ms)) {
+        send_conflict(group, peer->id, conflict, true);
     }
 }
 
@@ -178,14 +180,13 @@ void group_announce_conflict(struct group *group, const struct group_peer *peer)
 void group_receive_conflict(struct group *group, uint64_t from, const struct raft_wire *wire) {
     uint64_t term = wire->conflict.leader_term;
     uint64_t index = wire->conflict.index;
-    if (!wire->conflict.has_diverged) {
+    if (!wire->conflict.is_from_leader) {
         if (leads_in(group, term)) {
             note_conflict(group, from, index);
         }
         return;
     }
-    /* The message may be meant for a log that this replica has discarded or replaced since. */
-    if (term >= group_term(group) && own_entry(group, index).term != 0) {
+    if (term >= group_term(group) && contradicts_leader(group, wire->reference)) {
         report(group, GROUP_DIVERGED, from, index);
     }
 }

@@ -85,8 +85,7 @@ struct group_peer {
         uint64_t previous_ms; /* the duration of the previous round */
     } round;
     struct group_conflict conflict;
-    bool conflict_is_compared; /* This log has an entry at that index. */
-    uint64_t conflict_ms;      /* when this leader learned of the conflict */
+    uint64_t conflict_ms; /* when this leader learned of the conflict */
     enum group_condition condition;
     struct group_clock clock; /* the peer's last reported clock */
     uint64_t clock_noted_ms;  /* when `clock` arrived; 0 once group_take_event() has returned it */

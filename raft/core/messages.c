@@ -67,7 +67,7 @@ static void encode_body(struct buffer *out, const struct raft_wire *wire) {
     case PEER_MESSAGE_CONFLICT:
         buffer_put_u64(out, wire->conflict.leader_term);
         buffer_put_u64(out, wire->conflict.index);
-        buffer_put_u8(out, wire->conflict.has_diverged);
+        buffer_put_u8(out, wire->conflict.is_from_leader);
         return;
     }
     ASSERT(false && "unknown Raft message type");
@@ -141,9 +141,9 @@ static bool decode_probe_ack(struct reader *reader, struct raft_wire *wire) {
 static bool decode_conflict(struct reader *reader, struct raft_wire *wire) {
     wire->conflict.leader_term = reader_u64(reader);
     wire->conflict.index = reader_u64(reader);
-    uint8_t has_diverged = reader_u8(reader);
-    wire->conflict.has_diverged = has_diverged == 1;
-    return has_diverged <= 1 && wire->conflict.leader_term > 0 && wire->conflict.index > 0;
+    uint8_t is_from_leader = reader_u8(reader);
+    wire->conflict.is_from_leader = is_from_leader == 1;
+    return is_from_leader <= 1 && wire->conflict.leader_term > 0 && wire->conflict.index > 0;
 }
 
 static bool decode_body(struct reader *reader, struct raft_wire *wire) {

@@ -15,12 +15,13 @@
  *   PROBE          u64 round: is the sender still leader of its term?
  *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored,
  *                  2 followed by u64 uncorrected wall clock in ms; from feature level 5 on)
- *   CONFLICT       u64 leader's term, u64 index, u8 1 from a leader (the follower has diverged), or
- *                  0 from a follower (it refuses that leader)
+ *   CONFLICT       u64 leader's term, u64 index, u8 1 from a leader that has a quorum, or 0 from a
+ *                  follower that refuses that leader
  *
- * From PEER_REVISION_CONFLICTS on, CONFLICT exists, and three types may end with a *reference* to
+ * From PEER_REVISION_CONFLICTS on, CONFLICT exists, and four types may end with a *reference* to
  * an entry: u64 index, u64 term, u16 fingerprint. In an APPEND, that is the previous entry. In an
- * APPEND_RESULT or VOTE_RESULT, it is the sender's last committed entry. See group_conflicts.c.
+ * APPEND_RESULT or VOTE_RESULT, it is the sender's last committed entry. In a CONFLICT, it is the
+ * sender's entry at that index. See group_conflicts.c.
  *
  * InstallSnapshot has no message of its own: raft/snapshot/snapshot_stream.h carries snapshots. */
 #pragma once
@@ -124,14 +125,14 @@ struct raft_wire {
         struct {
             uint64_t leader_term;
             uint64_t index;
-            bool has_diverged;
+            bool is_from_leader;
         } conflict;
     };
 };
 
 static inline bool raft_wire_may_have_reference(uint8_t kind) {
     return kind == PEER_MESSAGE_APPEND || kind == PEER_MESSAGE_APPEND_RESULT ||
-           kind == PEER_MESSAGE_VOTE_RESULT;
+           kind == PEER_MESSAGE_VOTE_RESULT || kind == PEER_MESSAGE_CONFLICT;
 }
 
 void raft_wire_encode(struct buffer *out, const struct raft_wire *wire);

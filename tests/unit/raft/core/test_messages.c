@@ -59,7 +59,7 @@ static struct raft_wire example(enum raft_message_kind kind) {
     case PEER_MESSAGE_CONFLICT:
         wire.conflict.leader_term = 10;
         wire.conflict.index = 41;
-        wire.conflict.has_diverged = true;
+        wire.conflict.is_from_leader = true;
         return wire;
     }
     return wire;
