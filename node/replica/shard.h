@@ -295,6 +295,8 @@ bool shard_cannot_write_files(const struct shard *shard);
 /* Whether the unflushed entries have added much more data than their own size, which is all that
  * admission has allowed for. The shard flushes such data only if the disk has room to spare. */
 bool shard_has_expanded(const struct shard *shard);
+/* Whether the shard is near the limit for rows that the disk has no room for (job_memory.h). */
+bool shard_accepts_only_clears(const struct shard *shard);
 
 /* While the disk is nearly full, the replica frees all the space that it can, including the entries
  * that it retains for slow followers. */

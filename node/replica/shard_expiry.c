@@ -184,7 +184,8 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
         !may_propose(shard)) {
         return;
     }
-    if (!log_has_space(shard->options.log) || must_await_quorum(shard, now_ms)) {
+    if (!log_has_space(shard->options.log) || shard_accepts_only_clears(shard) ||
+        must_await_quorum(shard, now_ms)) {
         /* Reads may be waiting for a tick, which is small and cheap. */
         if (clock_is_awaited(shard)) {
             (void)shard_propose_tick(shard, now_ms);

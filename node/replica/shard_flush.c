@@ -75,6 +75,12 @@ bool shard_has_expanded(const struct shard *shard) {
     return shard->state.grown_bytes > shard->state.logged_bytes + negligible_bytes(shard);
 }
 
+bool shard_accepts_only_clears(const struct shard *shard) {
+    return shard->state.stranded_bytes > 0 &&
+           workers_stranding(shard->options.workers, shard->options.number) ==
+               STRANDING_ONLY_CLEARS;
+}
+
 static uint64_t live_bytes(const struct shard *shard) {
     return shard->state.used_bytes + shard->state.page_bytes;
 }

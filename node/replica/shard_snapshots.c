@@ -183,8 +183,11 @@ void shard_submit_waiting_pin(struct shard *shard) {
     if (job == NULL) {
         return;
     }
-    if (!shard_is_halted(shard) &&
-        (shard_is_flushing(shard) || shard->state.flushed_index < shard->sender->pin_index)) {
+    bool needs_flush =
+        !shard_is_halted(shard) && shard->state.flushed_index < shard->sender->pin_index;
+    job->lacked_space = needs_flush && shard->state.lacks_space;
+    if ((needs_flush && !job->lacked_space) ||
+        (!shard_is_halted(shard) && shard_is_flushing(shard))) {
         shard_flush(shard);
         return;
     }

@@ -8,11 +8,14 @@ static enum stranding stranding(const struct route *route) {
     return workers_stranding(route->shard->options.workers, route->number);
 }
 
-/* Deletions add tombstones, which must leave enough memory to apply a clear. */
-static bool lacks_room_for_tombstones(const struct route *route, struct slice command) {
-    return route->shard->state.stranded_bytes > 0 && stranding(route) == STRANDING_ONLY_CLEARS &&
-           !command_is_housekeeping(command) &&
-           !command_includes_trait(command, TRAIT_CLEARS | TRAIT_UNCOUNTED);
+/* A write that adds no data still adds tombstones and rewritten rows to a memtable, and a large one
+ * can add a whole budget. A clear behind such a write could not be applied. */
+static bool would_strand_too_much(const struct route *route, struct slice command) {
+    if (command_is(command, COMMAND_GRANT_CREDIT)) {
+        return stranding(route) != STRANDING_TOLERATED &&
+               (command_view(command).flags & COMMAND_FLAG_LARGE) != 0;
+    }
+    return shard_accepts_only_clears(route->shard) && !stranding_exempts(command);
 }
 
 static bool refuses_growth(const struct route *route, bool grows) {
@@ -82,7 +85,7 @@ bool lead_lacks_space(struct route *route, struct slice command, bool may_use_re
         route->lead.reserve.ceiling = 0;
         return false;
     }
-    if (lacks_room_for_tombstones(route, command)) {
+    if (would_strand_too_much(route, command)) {
         return true;
     }
     bool has_reserve = may_use_reserve && use_reserve(route, command);

@@ -9,6 +9,32 @@ enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_
                                         : STRANDING_TOLERATED;
 }
 
+/* The limit on the size excludes a transaction that adds many other writes to its clear. */
+bool stranding_exempts(struct slice command) {
+    enum { CLEAR_BYTES_MAX = 1024 };
+    return !command_includes_trait(command, TRAIT_GROWS) &&
+           (command_is_housekeeping(command) ||
+            (command.size <= CLEAR_BYTES_MAX &&
+             command_includes_trait(command, TRAIT_CLEARS | TRAIT_UNCOUNTED)));
+}
+
+static bool is_exempt(const struct machine_entry *entry) {
+    struct command_batch batch;
+    if (entry->kind != MACHINE_COMMANDS) {
+        return true;
+    }
+    if (machine_entry_is_purge(entry->payload) ||
+        command_batch_decode(entry->payload, &batch, NULL) != ERROR_NONE) {
+        return false;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        if (!stranding_exempts(command_batch_next_bytes(&batch))) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns whether the entry can add as much data as the budget allows. Unless `is_large` is
  * set, that takes a grant, either in the state or earlier in the entry. */
 static bool may_add_budget(const struct machine *machine, struct slice payload, bool is_large) {
@@ -78,7 +104,8 @@ static bool may_overfill(struct machine_work *work, const struct machine_entry *
     memory->is_overfilling = true;
     memory_permit_set_stranded(memory->permit, job->shard, state.stranded_bytes);
     return memory_permit_stranded_bytes(memory->permit) <=
-           stranded_bytes_max(job, entry->index, false);
+               stranded_bytes_max(job, entry->index, false) ||
+           is_exempt(entry);
 }
 
 void job_memory_begin(struct job_memory *memory, struct job *job) {

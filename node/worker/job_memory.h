@@ -9,9 +9,11 @@
  * memtable. Instead, the node limits the stranded memory of all shards, in units of a request's
  * budget:
  *
- *     above 1/2   Leaders refuse writes that add data. Large ones that are already logged wait.
- *     above 5/4   The leaders of those shards accept only clears and administrative commands.
- *     above 3/2   Those shards apply no entry, and other shards no large one.
+ *     above 1/2   Leaders refuse writes that add data, and all large writes. Large ones that add
+ *                 data and are already logged wait.
+ *     above 5/4   The leaders of those shards accept only clears and administrative commands, and
+ *                 purge no expired keys.
+ *     above 3/2   Those shards apply only such commands, and other shards no large entry.
  *
  * This decides only when an entry is applied, so it can differ between replicas. */
 #pragma once
@@ -22,6 +24,8 @@
 enum stranding { STRANDING_TOLERATED, STRANDING_NO_GROWTH, STRANDING_ONLY_CLEARS };
 
 enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_bytes);
+/* Whether a write needs so little memory that no amount of stranded rows prevents it. */
+bool stranding_exempts(struct slice command);
 
 /* The caller sets the first three fields, and keeps the struct until the job has ended. */
 struct job_memory {

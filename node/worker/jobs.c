@@ -271,6 +271,11 @@ static void run_end_flush(struct job *job, struct machine *machine) {
 }
 
 static void run_pin(struct job *job, struct machine *machine) {
+    if (job->lacked_space) {
+        job->code =
+            error_set(&job->error, ERROR_NOSPACE, "the disk has no room to flush the shard");
+        return;
+    }
     job->code = machine_export_begin(machine, &job->snapshot.export, &job->error);
     if (job->code == ERROR_NONE) {
         job->room = machine_disk_usage(machine);

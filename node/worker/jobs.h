@@ -177,7 +177,8 @@ struct job {
 
     /* JOB_END_FLUSH in: whether JOB_WRITE_FLUSH succeeded. */
     bool is_written;
-    bool lacked_space; /* why it did not */
+    /* JOB_END_FLUSH and JOB_PIN_SNAPSHOT in: the disk had no room for the flush. */
+    bool lacked_space;
 
     /* JOB_WRITE_FLUSH in: how long the flush may be throttled, and how much disk space must be free
      * for it to begin. */

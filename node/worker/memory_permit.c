@@ -280,6 +280,9 @@ void memory_permit_await_room(struct memory_permit *permit, unsigned shard, uint
     pthread_mutex_lock(&permit->mutex);
     permit->awaits_room[shard] = &wake;
     while (!has_room(permit, max_bytes)) {
+        /* The shard could not take up an offer, because its other jobs wait behind this one. */
+        list_remove(place_of(permit, shard, FOR_JOB));
+        list_remove(place_of(permit, shard, FOR_RESERVATION));
         set_state(permit, PERMIT_FOR_ROWS, shard);
         pass_on(permit);
         while (!has_room(permit, max_bytes)) {

@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/router/outcomes/router_timeouts_internal.h"
+#include "node/router/router_admission_internal.h"
 #include "node/router/router_internal.h"
 #include "node/router/router_moves_internal.h"
 #include "node/router/schedule/neighbors_internal.h"
@@ -42,7 +43,8 @@ struct resender {
     /* A grant for scripts has an unknown outcome. If it were applied late, it could let a script
      * overtake a postponed one, so the queue does not open until another grant has been applied. */
     bool has_lost_grant;
-    unsigned size; /* the limit for the operations of one resend; 0 before the first */
+    bool lacks_space; /* The leader has refused the latest grant for lack of disk space. */
+    unsigned size;    /* the limit for the operations of one resend; 0 before the first */
     /* The latest resend. Its counters are final once the queue is settled. */
     struct resend {
         uint64_t first_client; /* goes last in the next resend */
@@ -101,6 +103,7 @@ static void on_grant_result(struct op *grant, struct result *result) {
     if (denial != WAIT_NONE) {
         resender->last.first_client = UINT64_MAX;
     }
+    resender->lacks_space = result->kind == RESULT_ERROR && result->code == ERROR_NOSPACE;
     resender->grant_state = is_applied ? GRANT_APPLIED : GRANT_FAILED;
     resender->has_lost_grant = resender->route->is_scripts && !is_applied &&
                                (resender->has_lost_grant || result->code == ERROR_UNCERTAIN);
@@ -263,9 +266,21 @@ static void reopen_queue(struct resender *resender) {
     mem_free(resender);
 }
 
+/* The leader can tell a large write only by its grant, so the write itself is postponed again. */
+static void pass_on_lack_of_space(struct router *router, struct resender *resender) {
+    struct list_node *ops = &resender->queue->ops;
+    if (resender->lacks_space && !list_empty(ops) && op_of(ops->next)->submission.needs_permit) {
+        struct result result = {0};
+        lead_set_no_space(&result);
+        router_finish(router, op_of(ops->next), &result);
+    }
+    resender->lacks_space = false;
+}
+
 static void advance(struct router *router, struct resender *resender) {
     const struct project_queue *queue = resender->queue;
     struct route *route = resender->route;
+    pass_on_lack_of_space(router, resender);
     unsigned n = sort_queue(router, resender);
     resender->size = next_size(resender);
     resender->cause = queue->state == QUEUE_RESENDING ? WAIT_CREDIT : resender->cause;

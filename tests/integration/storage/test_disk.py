@@ -5,6 +5,7 @@ import re
 import time
 
 from harness.case import ClusterTest, quick
+from harness.cli import invoke_kv
 from harness.cluster import Options
 from harness.disk import DiskFaults, SmallDisk
 from harness.load import Load
@@ -101,7 +102,11 @@ class FullDiskTest(ClusterTest):
         node.kill()
         cluster.start()
         expect_service()
+        code, _, errors = invoke_kv([node], "backup", f"file://{cluster.directory}")
+        self.assertNotEqual(code, 0)
+        self.assertIn("no room to flush", errors)
         with node.client(crowded) as client:
+            self.assertEqual(client.call("DEL", "day:0"), 1)
             self.assertEqual(client.call("FLUSHALL"), "OK")
         wait_for(lambda: not self._is_refused(node), "writes to be taken again", 30)
 

@@ -266,6 +266,49 @@ SCENARIO_SEEDS(reads_and_clears_survive_an_overwrite_beyond_the_free_disk, 4) {
     expect_writes_to_resume();
 }
 
+static void send_expirations(struct conn *conn, unsigned first, unsigned n_keys) {
+    conn_send(conn, "MULTI");
+    for (unsigned i = first; i < first + n_keys; i++) {
+        conn_send(conn, "EXPIRE old%u 3600", i);
+    }
+    conn_send(conn, "EXEC");
+}
+
+/* EXPIRE adds no data, but copies each small value into the memtable. */
+SCENARIO_SEEDS(clears_survive_writes_that_rewrite_rows_after_an_expansion, 4) {
+    enum { KEYS = 3400, STEP = 50 };
+    static uint8_t value[4000];
+    start(scenario_seed() % 2 == 0 ? 1 : 3);
+    struct conn *writers[] = {open_project(1, "writer", 1),
+                              open_project(cluster_options()->n_nodes, "writer", 0)};
+    for (unsigned i = 0; i < 2 * KEYS; i++) {
+        char command[32];
+        snprintf(command, sizeof command, "SET old%u", i / 2);
+        conn_send_value(writers[i % 2], slice_make(value, sizeof value), command);
+        EXPECT_NEXT("OK", writers[i % 2]);
+    }
+    shrink_disks(9 * MIB);
+    send_expansion(writers[0], &expansions[0], 15);
+    EXPECT(await_expansion(writers[0], 15));
+    run_for_ms(3000);
+    for (unsigned i = 0; i < 2; i++) {
+        send_expirations(writers[i], 0, KEYS);
+        EXPECT(!await_expansion(writers[i], KEYS));
+        EXPECT_OF("-1", writers[i], "TTL old0");
+    }
+    unsigned n_expiring = 0;
+    do {
+        send_expirations(writers[0], n_expiring, STEP);
+        n_expiring += STEP;
+    } while (await_expansion(writers[0], STEP) && n_expiring < KEYS);
+    EXPECT(n_expiring > STEP && n_expiring < KEYS);
+    expect_bounded_memory();
+    EXPECT_OF("hello", open_project(1, "neighbor", 1), "GET greeting");
+    EXPECT_OF("1", writers[1], "DEL old0");
+    EXPECT_OF("OK", writers[0], "FLUSHALL");
+    expect_writes_to_resume();
+}
+
 /* None of these writes is large, and several are logged before the first is applied. */
 SCENARIO_SEEDS(reads_and_clears_survive_many_projects_that_fill_the_disk_together, 4) {
     enum { PROJECTS = 12 };
