@@ -131,11 +131,22 @@ static bool has_quorum(const struct digests *digests, unsigned shard, uint64_t d
     return quorum_is_reached(n, n_voters);
 }
 
+static bool is_outvoted_in(const struct digests *digests, unsigned shard) {
+    const struct dispute *dispute = &digests->disputes[shard];
+    for (unsigned i = 0; i < dispute->n_opinions; i++) {
+        uint64_t digest = dispute->opinions[i].digest;
+        if (digest != dispute->own.digest && has_quorum(digests, shard, digest)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Some node must report every difference. The follower does so if no digest has a quorum in time,
  * and also if the leader has not answered, because it may run a release that knows no disputes. */
 static void decide(struct digests *digests, unsigned shard, bool has_timed_out) {
     const struct dispute *dispute = &digests->disputes[shard];
-    if (has_quorum(digests, shard, dispute->opponent.digest)) {
+    if (is_outvoted_in(digests, shard)) {
         report_mismatch(digests, shard, true);
     } else if (has_quorum(digests, shard, dispute->own.digest) && dispute->opponent_knows) {
         say_warn("a peer's digest differs from that of the quorum",

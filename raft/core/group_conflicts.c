@@ -170,6 +170,7 @@ void group_announce_conflict(struct group *group, const struct group_peer *peer)
     struct group_conflict conflict = peer->conflict;
     uint64_t last = group_last_index(group);
     conflict.index = conflict.index < last ? conflict.index : last;
+    report(group, GROUP_CONFLICT, peer->id, peer->conflict.index);
     if (has_quorum_since(group, peer->conflict_ms)) {
         send_conflict(group, peer->id, conflict, true);
     }

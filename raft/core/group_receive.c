@@ -178,6 +178,42 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
     return n;
 }
 
+static bool is_voter(const struct group *group, uint64_t id) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    for (unsigned i = 0; i < n; i++) {
+        if (voters[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Steps down by simulating a reply from a higher term. */
+static void step_down(struct group *group, struct raft_message *message) {
+    message->type = RAFT_APPEND_ENTRIES_RESULT;
+    message->append_entries_result = (struct raft_append_entries_result){
+        .version = APPEND_RESULT_VERSION, .term = raft_current_term(&group->raft) + 1};
+    deliver(group, message);
+}
+
+/* A forced recovery makes one replica the sole voter, with a far longer log. It can then lead in
+ * the same term as one of the replicas that it has superseded. Nothing else explains two leaders.
+ */
+static void meet_other_leader(struct group *group, struct raft_message *message,
+                              const struct raft_wire *wire) {
+    if (!is_voter(group, message->server_id)) {
+        return;
+    }
+    if (wire->append.commit <= group_last_index(group)) {
+        assert_fatal("shard %u: node %llu claims to be the leader of term %llu, but this node is "
+                     "the leader of that term",
+                     group->options.number, (unsigned long long)message->server_id,
+                     (unsigned long long)wire->term);
+    }
+    step_down(group, message);
+}
+
 static bool receive_append(struct group *group, struct raft_message *message,
                            const struct raft_wire *wire, struct peer_message *from) {
     struct raft_entry entries[RAFT_APPEND_ENTRIES_MAX];
@@ -191,10 +227,9 @@ static bool receive_append(struct group *group, struct raft_message *message,
     }
     if (wire->term == raft_current_term(&group->raft) &&
         libraft_state(&group->raft) == RAFT_LEADER) {
-        assert_fatal("shard %u: node %llu claims to be the leader of term %llu, but this node is "
-                     "the leader of that term",
-                     group->options.number, (unsigned long long)message->server_id,
-                     (unsigned long long)wire->term);
+        meet_other_leader(group, message, wire);
+        peer_message_release(from);
+        return true;
     }
     if (wire->term < raft_current_term(&group->raft)) {
         answer_old_leader(group, message->server_id, prev_index);
@@ -238,17 +273,6 @@ static bool receive_append(struct group *group, struct raft_message *message,
     return true;
 }
 
-static bool is_voter(const struct group *group, uint64_t id) {
-    uint64_t voters[LIMIT_NODES];
-    unsigned n = group_voters(group, voters);
-    for (unsigned i = 0; i < n; i++) {
-        if (voters[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Counts the voters other than `node` that have the log up to `index`, including the leader. */
 static unsigned count_other_holders(const struct group *group, uint64_t node, uint64_t index,
                                     unsigned *n_voters) {
@@ -287,14 +311,6 @@ static bool has_discarded_log(const struct group *group, uint64_t node,
     return (wire->sender_flags & RAFT_SENDER_REFILLS) != 0 &&
            wire->term == raft_current_term(&group->raft) && wire->append_result.rejected > 0 &&
            wire->append_result.last_index < group_match_index(group, node);
-}
-
-/* Steps down by simulating a reply from a higher term. */
-static void step_down(struct group *group, struct raft_message *message) {
-    message->type = RAFT_APPEND_ENTRIES_RESULT;
-    message->append_entries_result = (struct raft_append_entries_result){
-        .version = APPEND_RESULT_VERSION, .term = raft_current_term(&group->raft) + 1};
-    deliver(group, message);
 }
 
 /* Repairs a follower that lost entries. A non-voter does not justify an election, and gets a

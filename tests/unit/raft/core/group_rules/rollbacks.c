@@ -346,9 +346,9 @@ TEST(superseded_replicas_neither_stop_nor_depose_a_recovered_one) {
         struct replica *recovered = &world.replicas[0];
         stop_replica(recovered);
         run_for(10 * (uint64_t)TIMEOUT_MS, false);
-        /* The others reach a later term than the one in which the recovered replica starts. */
+        /* The others reach the term in which the recovered replica starts, or a later one. */
         uint64_t term = recovered->log.memory.state.term;
-        while (group_term(world.replicas[1].group) < term + 3) {
+        while (group_term(world.replicas[1].group) < term + 1 + run % 3) {
             run_briefly();
         }
         recovered->recovered_config = group_encode_config(servers, VOTERS);
