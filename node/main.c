@@ -652,7 +652,8 @@ static int run(struct config *config) {
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
-    say_queue_drain();
+    enum { LAST_LINES_MS = 1000 }; /* The server has waited for all earlier lines. */
+    say_queue_drain(LAST_LINES_MS);
     return EXIT_SUCCESS;
 }
 

@@ -11,6 +11,7 @@
 #include "node/process/say_queue.h"
 
 enum {
+    DRAIN_MS = 1000, /* The log's own thread may be the one that has failed. */
     REPORT_S = 3,
     ABORT_S = 10 /* The thread may still have to sync a death note (node/worker/deaths.h). */
 };
@@ -51,5 +52,6 @@ void last_words_begin(void) {
     sigemptyset(&action.sa_mask);
     (void)sigaction(SIGALRM, &action, NULL);
     (void)alarm(REPORT_S);
-    say_queue_drain();
+    say_queue_drain(DRAIN_MS);
+    say_queue_halt();
 }

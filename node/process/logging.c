@@ -317,9 +317,9 @@ void say_use_queue(void) {
     say_queue_start(atomic_load(&descriptor), format_gap);
 }
 
-/* audit_log.c logs denials as warnings. */
+/* audit_log.c logs denials and the counts of suppressed records as warnings. */
 static enum say_class class_of(enum say_level level, const char *event) {
-    if (strcmp(event, "audit") != 0) {
+    if (strcmp(event, "audit") != 0 && strcmp(event, "audit records suppressed") != 0) {
         return SAY_MESSAGE;
     }
     return level == SAY_WARN ? SAY_AUDITED_DENIAL : SAY_AUDITED_ACTION;

@@ -10,11 +10,11 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "node/process/short_turns.h"
 #include "os/clock.h"
 
 enum {
-    /* Callers wait for this much time in writes. That is well below the default election timeout.
-     */
+    /* Callers wait for this much time in writes, which is well below an election timeout. */
     PATIENCE_US = 200000,
     PATIENCE_DIVISOR = 20, /* Patience returns at this fraction of the elapsed time. */
     DRAIN_WRITE_US = 2000000,
@@ -31,6 +31,7 @@ struct queued_line {
 
 static struct {
     atomic_bool is_started;
+    atomic_bool is_halted;
     int fd;
     say_gap_fn format_gap;
 
@@ -130,9 +131,10 @@ static void write_first_line(void) {
 }
 
 static void *thread_main(void *data) {
+    (void)request_short_time_slices(); /* The event loop waits for this thread. */
     pthread_mutex_lock(&queue.mutex);
     for (;;) {
-        while (list_empty(&queue.lines)) {
+        while (list_empty(&queue.lines) || queue.is_halted) {
             pthread_cond_wait(&queue.has_line, &queue.mutex);
         }
         write_first_line();
@@ -183,7 +185,7 @@ bool say_queue_is_started(void) {
 
 /* Only time in write() uses up patience, so a busy processor does not make logging asynchronous. */
 static void await_line(uint64_t number) {
-    while (queue.n_finished < number) {
+    while (queue.n_finished < number && !queue.is_halted) {
         uint64_t now_us = clock_monotonic_us();
         uint64_t began_us = queue.write_began_us != 0 ? queue.write_began_us : now_us;
         int64_t left_us = renew_patience(now_us) - (int64_t)(now_us - began_us);
@@ -242,11 +244,17 @@ struct say_queue_stats say_queue_stats(void) {
     return stats;
 }
 
-void say_queue_drain(void) {
+void say_queue_drain(unsigned limit_ms) {
+    uint64_t until_us = clock_monotonic_us() + 1000 * (uint64_t)limit_ms;
     for (uint64_t last = queue.n_added; queue.n_finished < last; clock_sleep_ms(1)) {
         uint64_t began_us = queue.write_began_us;
-        if (began_us != 0 && clock_monotonic_us() > began_us + DRAIN_WRITE_US) {
+        uint64_t now_us = clock_monotonic_us();
+        if (now_us >= until_us || (began_us != 0 && now_us > began_us + DRAIN_WRITE_US)) {
             return;
         }
     }
+}
+
+void say_queue_halt(void) {
+    queue.is_halted = true;
 }

@@ -44,6 +44,8 @@ bool say_queue_add(enum say_class class, struct slice line);
 void say_queue_inherit_loss(uint64_t audit_records);
 struct say_queue_stats say_queue_stats(void);
 
-/* Waits for the lines that were added so far, unless one write takes more than two seconds. Call it
- * before the process ends. Async-signal-safe. */
-void say_queue_drain(void);
+/* Waits for the lines that were added so far, until the limit or until one write has taken two
+ * seconds. Call it before the process ends. This function and the next are async-signal-safe. */
+void say_queue_drain(unsigned limit_ms);
+/* Begins no further write, which leaves the output to a fatal report. */
+void say_queue_halt(void);

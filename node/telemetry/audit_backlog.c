@@ -78,7 +78,8 @@ void audit_backlog_update(struct audit_backlog *backlog) {
 }
 
 void audit_backlog_close(struct audit_backlog *backlog) {
-    say_queue_drain();
+    enum { DRAIN_MS = 5000 };
+    say_queue_drain(DRAIN_MS);
     if (is_stale(backlog)) {
         save(backlog);
     }

@@ -7,6 +7,7 @@ import re
 import signal
 import socket
 import termios
+import time
 
 from harness.audit import audit_records
 from harness.case import ClusterTest, quick
@@ -139,6 +140,33 @@ class BlockedStderrTest(ClusterTest):
         wait_for(lambda: self.output.read() and not self.node.is_running(), "the node to stop")
         self.assertEqual(self.recorded(), list(range(100)))
         self.assertIn("event=stopped", self.output.text)
+
+    def test_a_slow_reader_gets_the_crash_report_and_does_not_prevent_a_stop(self):
+        def read_a_little():
+            with contextlib.suppress(BlockingIOError):
+                self.output.text += os.read(self.output.reader, 4096).decode()
+            time.sleep(0.2)
+            return not self.node.is_running()
+
+        for number in (signal.SIGTERM,) if Options.sanitizer() else (signal.SIGTERM, signal.SIGSEGV):
+            with self.subTest(number.name):
+                self.start()
+                self.node.may_report = number == signal.SIGSEGV
+                self.output.block()
+                self.set_quotas(0, 5000)
+                self.node.send_signal(number)
+                wait_for(read_a_little, "the node to end")
+                self.assertLess(len(self.recorded()), 5000)
+                self.assertEqual("event=crash" in self.output.text, number == signal.SIGSEGV)
+
+    def test_a_lost_count_of_suppressed_records_is_reported(self):
+        self.start()
+        self.output.block()
+        with self.node.client("shop") as client:
+            self.assertEqual(set(client.pipeline([("FLUSHDB",)] * 200)), {"OK"})
+        self.node.stop()
+        self.cluster.start()
+        self.assertEqual(self.gaps(self.node.log()), [60 + 1])
 
     def test_a_crash_ends_the_process_with_or_without_a_reader(self):
         if Options.sanitizer():
