@@ -292,6 +292,8 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
             ? "see invoke-kv type and invoke-kv elements"
         : strstr(reply_text, "(state)") != NULL
             ? "the platform can change that with invoke-kv project limits --state active"
+        : strstr(reply_text, "the DNS lookup is slow") != NULL
+            ? "to wait for it, pass --timeout 30s"
             : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NEGATIVE_RESULT : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",

@@ -87,10 +87,17 @@ enum resolve_status resolve_node(struct node *node) {
     if (node->n_addresses > 0 && client->now_ms < node->resolved_until_ms) {
         return RESOLVE_DONE;
     }
+    snprintf(port, sizeof port, "%u", node->port);
+    /* An open connection shows that the addresses still work, so the lookup delays nothing. */
+    if (node->n_addresses > 0 && node->resolved_until_ms != 0 && node->ready != 0) {
+        if (node->resolution == NULL) {
+            (void)start_lookup(node, port);
+        }
+        return RESOLVE_DONE;
+    }
     if (node->resolution != NULL) {
         return RESOLVE_STARTED;
     }
-    snprintf(port, sizeof port, "%u", node->port);
     node->n_addresses = look_up(node->host, port, AI_NUMERICHOST | AI_NUMERICSERV, node->addresses,
                                 &node->lookup_error);
     if (node->n_addresses > 0) {
@@ -100,7 +107,7 @@ enum resolve_status resolve_node(struct node *node) {
     return start_lookup(node, port);
 }
 
-/* connect() of the Node.js package recognizes this message. */
+/* The CLI and connect() of the Node.js package recognize this message. */
 void resolve_describe_delay(const struct node *node, char text[CLIENT_TEXT_SIZE]) {
     snprintf(text, CLIENT_TEXT_SIZE, "%.120s: the DNS lookup is slow; check the name servers",
              node->name);

@@ -14,8 +14,9 @@ const LEVELS = ['linearizable', 'session', 'eventual'];
 const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
 const COMMAND = [...CALL, 'node'];
 
-// Of an event of the store: its name, and what its listeners get.
 const SLOW_DNS_PINGS = 6; // 30 s with the default timeout
+
+// Of an event of the store: its name, and what its listeners get.
 const EVENTS = new Map([
   [StoreEvent.CONNECT, ['connect', (_, node) => ({ node })]],
   [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],

@@ -1,6 +1,7 @@
 /* Host names whose first address is silent, or whose lookups are slow. */
 #include <netdb.h>
 
+#include "client/src/node.h"
 #include "tests/unit/client/client_fixture.h"
 #include "tests/unit/test.h"
 
@@ -97,6 +98,28 @@ TEST(a_connected_node_takes_over_from_a_slow_lookup) {
         ikv_project_close(project);
     }
     atomic_store(&lookups_hang, false);
+    stop(&fixture);
+}
+
+/* An eventual read needs a connection of its own, after the cached addresses have expired. */
+TEST(a_connected_node_needs_no_lookup_for_another_connection) {
+    struct fixture fixture = {.n = 1};
+    ikv_project *project = NULL;
+    fake_bind(&fixture.servers[0]);
+    fake_serve(&fixture.servers[0], NULL, NULL);
+    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
+                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+                                                       .sin_port = htons(fixture.servers[0].port)};
+    open_client(&fixture, NULL);
+    assert_int_equal(get(&fixture, 20000), IKV_OK);
+
+    fixture.client->nodes[0]->resolved_until_ms = 1;
+    atomic_store(&lookups_hang, true);
+    assert_int_equal(ikv_project_open(fixture.client, "shop", NULL, IKV_EVENTUAL, 0, &project),
+                     IKV_OK);
+    assert_int_equal(ikv_get(project, ikv_text("key"), 5000, NULL), IKV_OK);
+    atomic_store(&lookups_hang, false);
+    ikv_project_close(project);
     stop(&fixture);
 }
 
