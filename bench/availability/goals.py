@@ -29,6 +29,7 @@ def clean(own: Rounds, etcd: Rounds) -> Goals:
 
 def hung_sync(own: Rounds, _: Rounds) -> Goals:
     yield at_most("time until the node leads no shard", max(r.yield_s for r in own), 5, " s")
+    yield at_most("longest gap", max(result.gap_s for result in own), 5, " s")
     yield "status names the disk", all(result.names_disk for result in own)
 
 
@@ -38,9 +39,9 @@ def client_cut(own: Rounds, _: Rounds) -> Goals:
 
 
 def unstable(own: Rounds, _: Rounds) -> Goals:
-    """Probations of 10, 20 and 40 s leave time for two returns in a minute."""
     yield "the node loses its shards", all(result.yield_s < float("inf") for result in own)
-    yield at_most("times that it gets shards back", max(result.n_returns for result in own), 2)
+    n_returns = max(result.n_returns for result in own)
+    yield at_most("times that it gets shards back", n_returns, defects.Unstable.RETURNS_MAX)
 
 
 def cut_link(own: Rounds, _: Rounds) -> Goals:

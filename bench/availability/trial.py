@@ -69,7 +69,7 @@ class Result:
     complaints: list[str] = field(default_factory=list)
     probe_gap_s: float = 0  # of any shard through any node that must serve it
     yield_s: float = float("inf")  # until the node leads no shard
-    n_returns: int = 0  # how often the node got shards back
+    n_returns: int = 0  # how often an unstable node got shards back
     names_disk: bool = False
     connect_s: float = float("inf")  # of a new client, including its first write
 
@@ -120,14 +120,16 @@ class Observer:
         self._defect = defect
         self._result = result
         self._begin_s = time.monotonic()
-        self._leads = True
         self._has_connected = False
 
     def __call__(self) -> None:
         defect = self._defect
-        if isinstance(defect, (defects.HungSync, defects.Stalls, defects.LossyNode)):
+        if isinstance(defect, (defects.HungSync, defects.Unstable)):
             self._note_leadership()
-        if isinstance(defect, defects.HungSync) and not (self._leads or self._result.names_disk):
+        if isinstance(defect, defects.Unstable):
+            self._result.n_returns = defect.n_returns
+        has_yielded = self._result.yield_s < float("inf")
+        if isinstance(defect, defects.HungSync) and has_yielded and not self._result.names_disk:
             self._result.names_disk = "disk_stalled" in self._status_codes()
         if isinstance(defect, defects.DeadDns) and not self._has_connected:
             self._has_connected = True
@@ -136,11 +138,8 @@ class Observer:
                 self._result.connect_s = time.monotonic() - start_s
 
     def _note_leadership(self) -> None:
-        leads = bool(self._defect.cluster.shards_led_by(self._defect.node))
-        if not leads:
+        if not self._defect.cluster.shards_led_by(self._defect.node):
             self._result.yield_s = min(self._result.yield_s, time.monotonic() - self._begin_s)
-        self._result.n_returns += leads and not self._leads
-        self._leads = leads
 
     def _status_codes(self) -> list[str]:
         servers = ",".join(f"{node.host}:{node.port}" for node in self._defect.cluster.nodes)

@@ -132,7 +132,24 @@ class CutLink(Cut):
         return {(self.node.id, other.id), (other.id, self.node.id)}
 
 
-class Stalls(Defect):
+class Unstable(Defect):
+    """The node must stay healthy for longer after each relapse before it gets its shards back."""
+
+    RETURNS_MAX = 2  # Probations of 10, 20 and 40 s leave time for two returns in a minute.
+    _leads = True
+    n_returns = 0
+
+    def note_leadership(self) -> None:
+        leads = bool(self.cluster.shards_led_by(self.node))
+        self.n_returns += leads and not self._leads
+        self._leads = leads
+
+    def complaints(self) -> list[str]:
+        is_rare = self.n_returns <= self.RETURNS_MAX
+        return [] if is_rare else [f"{self.node.name} got shards back {self.n_returns} times"]
+
+
+class Stalls(Unstable):
     """A leader freezes for 1.5 s every 8 s."""
 
     kind = "stalls"
@@ -142,12 +159,13 @@ class Stalls(Defect):
             self.node.pause()
         else:
             self.node.resume()
+        self.note_leadership()
 
     def end(self) -> None:
         self.node.resume()
 
 
-class LossyNode(Defect):
+class LossyNode(Unstable):
     """A leader loses 20% of the packets from other nodes."""
 
     kind = "lossy-node"
@@ -155,6 +173,9 @@ class LossyNode(Defect):
 
     def begin(self) -> None:
         self.network.set_loss(self.node.id, 200)
+
+    def tick(self, elapsed_s: float) -> None:
+        self.note_leadership()
 
     def end(self) -> None:
         self.network.set_loss(self.node.id, 0)

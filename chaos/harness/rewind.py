@@ -4,6 +4,7 @@ the replicas must converge, and must keep every write that is acknowledged after
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import random
 import shutil
@@ -57,13 +58,17 @@ class Rewind:
             self._compare_replicas()
 
     def _exits_as_diverged(self, node: Node) -> bool:
-        """Starts the node, and waits until it has either caught up or refused to run."""
+        """Starts the node, and waits until it has either caught up or refused to run. Meanwhile,
+        it may refuse reads, but must not answer them from its own history."""
         log_size = len(node.log())
         node.excuses.append("restored")
         node.start()
         self._write(self.cluster.others(node)[0])
 
         def is_decided() -> bool:
+            for project in self.acknowledged:
+                with contextlib.suppress(OSError, ReplyError):
+                    self._check_project(node, project)
             return not node.is_running() or self.cluster.why_behind() is None
 
         self.run.wait_until(is_decided, f"{node.name} to catch up or exit", TIMEOUT_S)
@@ -113,18 +118,19 @@ class Rewind:
 
             self.run.wait_until(write_remaining, f"writes through {node.name}", TIMEOUT_S)
 
+    def _check_project(self, node: Node, project: str) -> bool:
+        keys = self.acknowledged[project]
+        if lost := len(keys) - node.call("EXISTS", *keys, project=project):
+            self.run.problem(
+                f"a read through {node.name} misses {lost} of the {len(keys)} writes to "
+                f"{project} that were acknowledged after the restore"
+            )
+        return True
+
     def _check_writes(self, node: Node) -> None:
-        for project, keys in self.acknowledged.items():
-
-            def count() -> bool:
-                if lost := len(keys) - node.call("EXISTS", *keys, project=project):
-                    self.run.problem(
-                        f"a read through {node.name} misses {lost} of the {len(keys)} writes to "
-                        f"{project} that were acknowledged after the restore"
-                    )
-                return True
-
-            self.run.wait_until(count, f"a read through {node.name}", TIMEOUT_S)
+        for project in self.acknowledged:
+            check = functools.partial(self._check_project, node, project)
+            self.run.wait_until(check, f"a read through {node.name}", TIMEOUT_S)
 
     def _compare_replicas(self) -> None:
         if verdict.wait_quiet(self.run, self.cluster, TIMEOUT_S):
