@@ -54,7 +54,7 @@ def dead_dns(own: Rounds, _: Rounds) -> Goals:
 
 
 def unaffected(own: Rounds, _: Rounds) -> Goals:
-    yield at_most("failed calls", sum(result.n_failed for result in own), 0)
+    yield at_most("failed calls", sum(len(result.errors) for result in own), 0)
     yield probe_gap("longest gap of any shard through any node", own, 5)
 
 

@@ -65,7 +65,7 @@ class Result:
     gap_s: float = 0
     slow_share: float = 0
     late_slow_share: float = 0  # after DETECTION_S
-    n_failed: int = 0
+    errors: list[str] = field(default_factory=list)  # one for each failed call
     complaints: list[str] = field(default_factory=list)
     probe_gap_s: float = 0  # of any shard through any node that must serve it
     yield_s: float = float("inf")  # until the node leads no shard
@@ -162,7 +162,7 @@ def run(directory: str, binary: str | None, fault: type[defects.Defect], seconds
     result.gap_s = calls.longest_gap(span)
     result.slow_share = calls.slow_share(span)
     result.late_slow_share = calls.slow_share(span, DETECTION_S)
-    result.n_failed = sum(not call.is_ok for call in calls)
+    result.errors = [f"{call.operation}: {call.outcome}" for call in calls if not call.is_ok]
     result.complaints = span.complaints
     result.probe_gap_s = max((progress.longest_gap(p.successes, span) for p in probes), default=0)
     return result

@@ -6,6 +6,7 @@ import argparse
 import multiprocessing
 import os
 import statistics
+from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 
@@ -39,7 +40,7 @@ def run_round(directory: str, fault: Fault, binary: str) -> list[trial.Result]:
 def describe(rounds: Rounds) -> str:
     gaps = " ".join(f"{result.gap_s:.2f}" for result in rounds)
     share = statistics.median(result.slow_share for result in rounds)
-    failed = sum(result.n_failed for result in rounds)
+    failed = sum(len(result.errors) for result in rounds)
     return f"gap {median_gap_s(rounds):5.2f} s  slow {share:6.1%}  failed {failed}  (gaps: {gaps})"
 
 
@@ -50,6 +51,8 @@ def measure_fault(directory: str, name: str, binary: str, n_rounds: int) -> bool
     own = [results[0] for results in rounds]
     etcd = [result for results in rounds for result in results[1:]]
     say(f"  invoke-kv  {describe(own)}")
+    for error, count in Counter(error for result in own for error in result.errors).most_common(3):
+        say(f"    {count} of {error}")
     say(f"  etcd       {describe(etcd) if etcd else f'not applicable: {fault.why_not_etcd}'}")
     goals = list(fault.goals(own, etcd))
     goals += [(text, False) for result in own for text in result.complaints]

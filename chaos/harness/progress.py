@@ -39,7 +39,11 @@ class Call:
     operation: str
     start_s: float
     end_s: float
-    is_ok: bool
+    outcome: str  # "ok", or the error's message in JSON
+
+    @property
+    def is_ok(self) -> bool:
+        return self.outcome == "ok"
 
 
 class Calls(list[Call]):
@@ -84,7 +88,7 @@ def calling(defect: Defect, client: str = PACKAGE) -> Iterator[Calls]:
         raise ChildProcessError(f"caller.js ended with status {process.returncode}")
     for line in Path(path).read_text(encoding="utf-8").splitlines()[1:]:
         operation, start, end, outcome = line.split(" ", 3)
-        calls.append(Call(operation, float(start), float(end), outcome == "ok"))
+        calls.append(Call(operation, float(start), float(end), outcome))
 
 
 class Probe(threading.Thread):

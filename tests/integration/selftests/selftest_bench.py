@@ -83,8 +83,8 @@ print({expression})"""
         return ast.literal_eval(output.decode())
 
     def test_reads_do_not_hide_a_gap_of_writes_that_lasts_until_the_end(self):
-        reads = "[Call('get', at, at, True) for at in range(10)]"
-        calls = f"Calls({reads} + [Call('set', 1, 2, True), Call('set', 6, 6, False)])"
+        reads = "[Call('get', at, at, 'ok') for at in range(10)]"
+        calls = f"Calls({reads} + [Call('set', 1, 2, 'ok'), Call('set', 6, 6, 'x')])"
         span = "Span(0, 10, [])"
         figures = f"{calls}.longest_gap({span}), {calls}.slow_share({span}, 6)"
         self.assertEqual(self.evaluate(f"({figures})"), (8, 0.2))
