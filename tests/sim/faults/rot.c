@@ -7,6 +7,7 @@
 
 #include "node/machine/persist/checksum.h"
 #include "node/server/server_internal.h"
+#include "raft/core/group_internal.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/platform/disk.h"
 
@@ -18,6 +19,7 @@ static uint64_t until_ns;
 /* Shards whose scrub has begun, or has also ended, since the last strike. */
 static uint64_t begun;
 static uint64_t verified;
+static bool lacked_successor; /* See note_lack_of_successor(). */
 
 bool rot_is_present(void) {
     return victim != NULL;
@@ -27,9 +29,26 @@ void rot_on_scrub(const struct node *node, unsigned shard) {
     begun |= (uint64_t)(node == victim) << shard;
 }
 
+bool rot_explains_error(struct slice text) {
+    return lacked_successor && slice_contains(text, "no healthy replica is available");
+}
+
+/* Other faults can keep every healthy replica unreachable or behind. The victim then keeps leading,
+ * and reads of the corrupt data fail (docs/corruption.md). */
+static void note_lack_of_successor(const struct job *job) {
+    const struct group *group = shards_group(victim->server->shards, job->shard);
+    uint64_t successor = group_best_successor(group, GROUP_HEALTHY);
+    lacked_successor |=
+        successor == 0 || group_match_index(group, successor) < group_commit_index(group);
+}
+
 void rot_on_job(const struct node *node, const struct job *job) {
     if (node == victim && job->kind == JOB_SCRUB && job->scrub->phase == SCRUB_DONE) {
         verified |= begun & (uint64_t)1 << job->shard;
+    }
+    if (node == victim && node->server != NULL && job->kind == JOB_READ &&
+        job->reads.is_last_resort && job->code == ERROR_CORRUPT) {
+        note_lack_of_successor(job);
     }
     if (job->code == ERROR_CORRUPT) {
         cover(job->kind == JOB_SCRUB     ? "corruption found by the scrub"
@@ -103,6 +122,7 @@ static void step(void *data) {
         sim_log("n%u has no corrupt files", victim->id);
         victim->may_have_bit_rot = false;
         victim = NULL;
+        lacked_successor = false;
     } else if (victim == NULL && may_strike && cluster_count_members() >= 3 &&
                !nemesis_is_replacing() && cluster_is_healthy(reason, sizeof reason)) {
         victim = cluster_node(cluster_some_member());

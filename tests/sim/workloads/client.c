@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/faults/rot.h"
 #include "tests/sim/workloads/client_internal.h"
 
 enum { CONNECT_TIMEOUT_S = 3 };
@@ -113,7 +114,8 @@ bool reply_is_refusal(const struct reply_value *reply) {
             return true;
         }
     }
-    return reply_needs_feature_level(reply);
+    return reply_needs_feature_level(reply) ||
+           (reply->kind == LINE_ERROR && rot_explains_error(reply->text));
 }
 
 /* The reply has the form "MOVED slot 10.0.0.N:port", where node N is the leader. */

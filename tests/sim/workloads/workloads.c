@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/faults/rot.h"
 #include "tests/sim/workloads/worker.h"
 
 enum { WORKERS_MAX = 64, CONNECT_TIMEOUT_S = 3, PATIENT_TIMEOUT_S = 12 };
@@ -36,7 +37,8 @@ bool worker_is_refusal(const struct reply_value *value) {
             return true;
         }
     }
-    return reply_needs_feature_level(value);
+    return reply_needs_feature_level(value) ||
+           (value->kind == LINE_ERROR && rot_explains_error(value->text));
 }
 
 /* ---- sending ---- */
