@@ -40,6 +40,7 @@ struct shard_sender {
     uint64_t pin_after_ms;   /* After a failure, the next attempt waits until this time. */
     struct job *waiting_pin; /* waits for a flush that includes `pin_index` */
     uint64_t pin_index;
+    uint64_t pin_began_ms;
     struct log_hold hold;
     uint64_t installs_until_ms; /* Until then, hold.follower gets no other snapshot. */
     struct {
@@ -173,19 +174,23 @@ static void submit_pin(struct shard *shard, struct pin pin) {
     kept->shard = shard;
     shard->sender->pins++;
     shard->sender->pin_index = shard->state.applied_index;
+    shard->sender->pin_began_ms = shard_now_ms(shard);
     shard->sender->waiting_pin =
         job_new(JOB_PIN_SNAPSHOT, shard->options.number, on_pin_done, kept);
     shard_submit_waiting_pin(shard);
 }
 
+/* Only a flush shows that the disk has room again, so the pin fails after several attempts. */
 void shard_submit_waiting_pin(struct shard *shard) {
+    enum { SPACE_WAIT_MS = 3000 };
     struct job *job = shard->sender->waiting_pin;
     if (job == NULL) {
         return;
     }
     bool needs_flush =
         !shard_is_halted(shard) && shard->state.flushed_index < shard->sender->pin_index;
-    job->lacked_space = needs_flush && shard->state.lacks_space;
+    job->lacked_space = needs_flush && shard->state.lacks_space &&
+                        shard_now_ms(shard) >= shard->sender->pin_began_ms + SPACE_WAIT_MS;
     if ((needs_flush && !job->lacked_space) ||
         (!shard_is_halted(shard) && shard_is_flushing(shard))) {
         shard_flush(shard);

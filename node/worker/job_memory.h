@@ -11,9 +11,9 @@
  *
  *     above 1/2   Leaders refuse writes that add data, and all large writes. Large ones that add
  *                 data and are already logged wait.
- *     above 5/4   The leaders of those shards accept only clears and administrative commands, and
+ *     above 5/4   The leaders of those shards accept only exempt writes (stranding_exempts()), and
  *                 purge no expired keys.
- *     above 3/2   Those shards apply only such commands, and other shards no large entry.
+ *     above 3/2   Those shards apply only exempt writes, and other shards no large entry.
  *
  * This decides only when an entry is applied, so it can differ between replicas. */
 #pragma once
@@ -24,7 +24,7 @@
 enum stranding { STRANDING_TOLERATED, STRANDING_NO_GROWTH, STRANDING_ONLY_CLEARS };
 
 enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_bytes);
-/* Whether a write needs so little memory that no amount of stranded rows prevents it. */
+/* Whether a write is a clear, or an administrative command that adds no data. */
 bool stranding_exempts(struct slice command);
 
 /* The caller sets the first three fields, and keeps the struct until the job has ended. */

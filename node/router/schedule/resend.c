@@ -266,7 +266,8 @@ static void reopen_queue(struct resender *resender) {
     mem_free(resender);
 }
 
-/* The leader can tell a large write only by its grant, so the write itself is postponed again. */
+/* The leader refuses only the grant of a large write. The gateway therefore fails the write, which
+ * would otherwise be postponed until it times out. */
 static void pass_on_lack_of_space(struct router *router, struct resender *resender) {
     struct list_node *ops = &resender->queue->ops;
     if (resender->lacks_space && !list_empty(ops) && op_of(ops->next)->submission.needs_permit) {

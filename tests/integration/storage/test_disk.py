@@ -102,13 +102,24 @@ class FullDiskTest(ClusterTest):
         node.kill()
         cluster.start()
         expect_service()
-        code, _, errors = invoke_kv([node], "backup", f"file://{cluster.directory}")
-        self.assertNotEqual(code, 0)
-        self.assertIn("no room to flush", errors)
         with node.client(crowded) as client:
             self.assertEqual(client.call("DEL", "day:0"), 1)
             self.assertEqual(client.call("FLUSHALL"), "OK")
         wait_for(lambda: not self._is_refused(node), "writes to be taken again", 30)
+
+    def test_a_backup_succeeds_as_soon_as_an_expanded_write_has_room(self):
+        cluster = self.make_cluster(1, shards=1, segment_size="2MiB", min_free_disk="16MiB")
+        node, disk = cluster[1], SmallDisk(cluster[1].data, 128)
+        cluster.disks.append(disk)
+        cluster.start()
+        disk.fill(leave_bytes=17 * MIB)
+        self.assertEqual(node.call("SETBIT", "days", 6 * 8 * MIB, 1), 0)
+        code, _, errors = invoke_kv([node], "backup", f"file://{cluster.directory}")
+        self.assertNotEqual(code, 0)
+        self.assertIn("no room to flush", errors)
+        disk.release()
+        code, _, errors = invoke_kv([node], "backup", f"file://{cluster.directory}")
+        self.assertEqual(code, 0, errors)
 
     def test_written_full_by_clients(self):
         """Clients themselves fill the disk: the node stops them in time, survives a restart on the
