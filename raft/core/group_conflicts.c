@@ -106,6 +106,10 @@ static void report(struct group *group, enum group_event_kind kind, uint64_t nod
     }
 }
 
+void group_report_conflict(struct group *group, uint64_t node, uint64_t index) {
+    report(group, GROUP_CONFLICT, node, index);
+}
+
 /* ---- the follower ---- */
 
 static bool is_refused_leader(const struct group *group, uint64_t node, uint64_t term) {
@@ -170,8 +174,8 @@ void group_announce_conflict(struct group *group, const struct group_peer *peer)
     struct group_conflict conflict = peer->conflict;
     uint64_t last = group_last_index(group);
     conflict.index = conflict.index < last ? conflict.index : last;
-    report(group, GROUP_CONFLICT, peer->id, peer->conflict.index);
     if (has_quorum_since(group, peer->conflict_ms)) {
+        group_report_conflict(group, peer->id, peer->conflict.index);
         send_conflict(group, peer->id, conflict, true);
     }
 }

@@ -252,6 +252,7 @@ bool group_refuses_append(struct group *group, uint64_t from, const struct raft_
 /* Checks a message of any other type. */
 bool group_ignores_for_conflict(struct group *group, uint64_t from, const struct raft_wire *wire);
 void group_receive_conflict(struct group *group, uint64_t from, const struct raft_wire *wire);
+void group_report_conflict(struct group *group, uint64_t node, uint64_t index);
 /* Such a follower gets group_announce_conflict() instead of entries and heartbeats. */
 bool group_has_conflict_with(const struct group *group, const struct group_peer *peer);
 void group_announce_conflict(struct group *group, const struct group_peer *peer);

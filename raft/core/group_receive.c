@@ -198,10 +198,11 @@ static void step_down(struct group *group, struct raft_message *message) {
 }
 
 /* A forced recovery makes one replica the sole voter, with a far longer log. It can then lead in
- * the same term as one of the replicas that it has superseded. Nothing else explains two leaders.
- */
+ * the same term as one of the replicas that it has superseded. Other causes of two leaders are a
+ * bug, or nodes that went back in time. */
 static void meet_other_leader(struct group *group, struct raft_message *message,
                               const struct raft_wire *wire) {
+    group_report_conflict(group, message->server_id, wire->append.commit);
     if (!is_voter(group, message->server_id)) {
         return;
     }
