@@ -81,6 +81,12 @@ static enum resolve_status start_lookup(struct node *node, const char *port) {
     return RESOLVE_STARTED;
 }
 
+/* Whether the node's only address has an open connection. Further connections can then use that
+ * address while a lookup is slow or fails. */
+static bool has_proven_address(const struct node *node) {
+    return node->n_addresses == 1 && node->resolved_until_ms != 0 && node->ready != 0;
+}
+
 enum resolve_status resolve_node(struct node *node) {
     ikv_client *client = node->client;
     char port[8];
@@ -88,8 +94,7 @@ enum resolve_status resolve_node(struct node *node) {
         return RESOLVE_DONE;
     }
     snprintf(port, sizeof port, "%u", node->port);
-    /* An open connection shows that the addresses still work, so the lookup delays nothing. */
-    if (node->n_addresses > 0 && node->resolved_until_ms != 0 && node->ready != 0) {
+    if (has_proven_address(node)) {
         if (node->resolution == NULL) {
             (void)start_lookup(node, port);
         }
@@ -150,6 +155,8 @@ struct node *resolve_take_answer(ikv_client *client) {
         node = resolution->node;
         if (node != NULL) {
             node->resolution = NULL;
+        }
+        if (node != NULL && (resolution->n_addresses > 0 || !has_proven_address(node))) {
             node->n_addresses = resolution->n_addresses;
             node->lookup_error = resolution->error;
             node->next_address = find_address(resolution, &node->addresses[node->next_address]);

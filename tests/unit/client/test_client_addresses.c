@@ -7,6 +7,7 @@
 
 static struct sockaddr_in addresses[2];
 static atomic_bool lookups_hang;
+static atomic_bool has_one_address;
 
 int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
                        struct addrinfo **list);
@@ -26,7 +27,7 @@ int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo
     for (unsigned i = 0; i < 2; i++) {
         (*list)[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&addresses[i],
                                        .ai_addrlen = sizeof addresses[i],
-                                       .ai_next = i == 0 ? *list + 1 : NULL};
+                                       .ai_next = i == 0 && !has_one_address ? *list + 1 : NULL};
     }
     return 0;
 }
@@ -110,6 +111,7 @@ TEST(a_connected_node_needs_no_lookup_for_another_connection) {
     addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
                                                        .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
                                                        .sin_port = htons(fixture.servers[0].port)};
+    atomic_store(&has_one_address, true);
     open_client(&fixture, NULL);
     assert_int_equal(get(&fixture, 20000), IKV_OK);
 
@@ -119,6 +121,7 @@ TEST(a_connected_node_needs_no_lookup_for_another_connection) {
                      IKV_OK);
     assert_int_equal(ikv_get(project, ikv_text("key"), 5000, NULL), IKV_OK);
     atomic_store(&lookups_hang, false);
+    atomic_store(&has_one_address, false);
     ikv_project_close(project);
     stop(&fixture);
 }
