@@ -652,7 +652,7 @@ static int run(struct config *config) {
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
-    enum { LAST_LINES_MS = 1000 }; /* The server has waited for all earlier lines. */
+    enum { LAST_LINES_MS = 1000 }; /* audit_backlog_close() has already waited. */
     say_queue_drain(LAST_LINES_MS);
     return EXIT_SUCCESS;
 }

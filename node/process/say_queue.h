@@ -47,5 +47,5 @@ struct say_queue_stats say_queue_stats(void);
 /* Waits for the lines that were added so far, until the limit or until one write has taken two
  * seconds. Call it before the process ends. This function and the next are async-signal-safe. */
 void say_queue_drain(unsigned limit_ms);
-/* Begins no further write, which leaves the output to a fatal report. */
+/* Stops the thread after its current line, which leaves the output to a fatal report. */
 void say_queue_halt(void);

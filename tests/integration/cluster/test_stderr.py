@@ -66,15 +66,17 @@ class BlockedStderrTest(ClusterTest):
     def set_quotas(self, first, count):
         """Each command has one audit record, which includes its number."""
         with self.node.client() as client:
-            commands = [("PROJECT", "SET-QUOTA", "default", 10**9 + first + i) for i in range(count)]
+            quotas = range(10**9 + first, 10**9 + first + count)
+            commands = [("PROJECT", "SET-QUOTA", "default", quota) for quota in quotas]
             self.assertEqual(set(client.pipeline(commands)), {"OK"})
 
     def recorded(self):
-        found = re.findall(r"action=project.set-quota target=default detail=(\d+)", self.output.read())
+        found = re.findall(r"project.set-quota target=default detail=(\d+)", self.output.read())
         return [int(quota) - 10**9 for quota in found]
 
     def gaps(self, log):
-        return [int(n) for n in re.findall(r'event="log lines lost" lines=\d+ audit_records=(\d+)', log)]
+        found = re.findall(r'event="log lines lost" lines=\d+ audit_records=(\d+)', log)
+        return [int(count) for count in found]
 
     @quick
     def test_requests_continue_and_the_records_follow_later(self):
@@ -148,7 +150,8 @@ class BlockedStderrTest(ClusterTest):
             time.sleep(0.2)
             return not self.node.is_running()
 
-        for number in (signal.SIGTERM,) if Options.sanitizer() else (signal.SIGTERM, signal.SIGSEGV):
+        crashes = [] if Options.sanitizer() else [signal.SIGSEGV]
+        for number in (signal.SIGTERM, *crashes):
             with self.subTest(number.name):
                 self.start()
                 self.node.may_report = number == signal.SIGSEGV
@@ -185,7 +188,8 @@ class BlockedStderrTest(ClusterTest):
 
     def test_a_fatal_error_ends_the_process_without_a_reader(self):
         self.cluster = self.make_cluster(1, shards=1)
-        node, faults, output = self.cluster[1], DiskFaults(self.cluster.directory), Output(*os.pipe())
+        node, faults = self.cluster[1], DiskFaults(self.cluster.directory)
+        output = Output(*os.pipe())
         self.addCleanup(os.close, output.reader)
         self.addCleanup(os.close, output.writer)
         node.may_report = True
