@@ -33,6 +33,7 @@
 #define ANSWERED_WITHIN (40 * SIM_S)
 #define PROGRESS_WITHIN (60 * SIM_S)
 #define PROGRESS_STEP (3 * SIM_S)
+#define PATIENT_TIMEOUT (15 * SIM_S)
 #define STOPPED_WITHIN (30 * SIM_S)
 
 static uint64_t pick(struct prng *prng, const uint64_t *choices, unsigned n) {
@@ -235,7 +236,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         .n_key_owner_clients = (unsigned)PICK(&prng, 1, 2, 4),
         .n_projects = (unsigned)PICK(&prng, 1, 2, 3),
         .think_ns = PICK(&prng, 2 * SIM_MS, 10 * SIM_MS, 10 * SIM_MS, 40 * SIM_MS),
-        .reply_timeout_ns = PICK(&prng, 300 * SIM_MS, SIM_S, 4 * SIM_S, 15 * SIM_S),
+        .reply_timeout_ns = PICK(&prng, 300 * SIM_MS, SIM_S, 4 * SIM_S, PATIENT_TIMEOUT),
         .depth = (unsigned)PICK(&prng, 1, 1, 2, 4),
         .ops_per_history_check = (unsigned)PICK(&prng, 60, 150, 300),
         .large_bytes = (uint32_t)PICK(&prng, 100, 5000, 60000, 200000),
@@ -370,9 +371,9 @@ static bool all_down(void) {
     return true;
 }
 
-static uint64_t least_progress(void) {
-    uint64_t clients = clients_min_progress();
-    uint64_t workers = workloads_progress();
+static uint64_t least_progress(bool resets) {
+    uint64_t clients = clients_min_progress(resets);
+    uint64_t workers = workloads_progress(resets);
     return clients < workers ? clients : workers;
 }
 
@@ -380,17 +381,26 @@ static bool all_idle(void) {
     return clients_are_idle() && workloads_are_idle();
 }
 
+/* All clients must complete an operation within the same step. With lowered thresholds, ordinary
+ * requests can be throttled for longer than a step, so each client may do so in a different one.
+ * Clients must also wait for their replies then, because the writes that they abandon still run,
+ * and would keep their project throttled. */
 static void expect_progress(void) {
+    bool needs_same_step = !thresholds_are_lowered();
+    if (thresholds_are_lowered()) {
+        clients_set_reply_timeout(PATIENT_TIMEOUT);
+        workloads_set_reply_timeout(PATIENT_TIMEOUT);
+    }
     uint64_t until = kernel_now() + PROGRESS_WITHIN;
-    (void)least_progress();
+    (void)least_progress(true);
     run_for(PROGRESS_STEP);
-    uint64_t least = least_progress();
+    uint64_t least = least_progress(needs_same_step);
     while (least == 0) {
         if (kernel_now() >= until) {
             sim_fail("LIVENESS a client makes no progress although nothing is broken");
         }
         run_for(PROGRESS_STEP);
-        least = least_progress();
+        least = least_progress(needs_same_step);
     }
 }
 

@@ -143,6 +143,10 @@ void thresholds_minimize(void) {
     is_lowered = true;
 }
 
+bool thresholds_are_lowered(void) {
+    return is_lowered;
+}
+
 uint64_t thresholds_stretch_work(uint64_t us) {
     enum { LEAST_US = 20000 };
     return is_lowered && us < LEAST_US ? LEAST_US : us;

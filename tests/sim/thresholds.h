@@ -1,6 +1,7 @@
 /* The simulator's side of base/threshold.h. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Lowers a random subset of the thresholds for all nodes. Call it before any node starts. Without
@@ -10,5 +11,6 @@ void thresholds_randomize(uint64_t seed);
 void thresholds_minimize(void);
 /* The same, except for the budgets that would throttle clients before they fill links and logs. */
 void thresholds_minimize_sizes(void);
+bool thresholds_are_lowered(void);
 /* With lowered thresholds, makes a little extra work take long enough for its project to rest. */
 uint64_t thresholds_stretch_work(uint64_t us);

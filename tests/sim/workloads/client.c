@@ -340,11 +340,15 @@ void clients_finish(void) {
     model_finish();
 }
 
-uint64_t clients_min_progress(void) {
+void clients_set_reply_timeout(uint64_t ns) {
+    options.reply_timeout_ns = ns;
+}
+
+uint64_t clients_min_progress(bool resets) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n_clients; i++) {
         least = clients[i].n_recent_ops < least ? clients[i].n_recent_ops : least;
-        clients[i].n_recent_ops = 0;
+        clients[i].n_recent_ops = resets ? 0 : clients[i].n_recent_ops;
     }
     return least;
 }

@@ -53,8 +53,10 @@ struct client_expiry clients_expiry(void);
 /* A shard has a new leader, or is below feature level 4: keys that live now may expire late. All
  * others must be gone a millisecond after their time, whatever the faults. */
 void clients_allow_late_expiry(void);
-/* Returns the fewest operations that any client has completed since the last call. */
-uint64_t clients_min_progress(void);
+void clients_set_reply_timeout(uint64_t ns);
+/* Returns the fewest operations that any client has completed since the last call that reset the
+ * counts. */
+uint64_t clients_min_progress(bool resets);
 uint64_t clients_operations(void);
 uint64_t clients_checked(void);
 uint64_t clients_unchecked(void);

@@ -310,13 +310,17 @@ void workloads_finish(void) {
     }
 }
 
-uint64_t workloads_progress(void) {
+void workloads_set_reply_timeout(uint64_t ns) {
+    options.reply_timeout_ns = ns;
+}
+
+uint64_t workloads_progress(bool resets) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n_workers; i++) {
         if (!workers[i]->listens) {
             least = workers[i]->n_recent_ops < least ? workers[i]->n_recent_ops : least;
         }
-        workers[i]->n_recent_ops = 0;
+        workers[i]->n_recent_ops = resets ? 0 : workers[i]->n_recent_ops;
     }
     return least;
 }

@@ -40,9 +40,10 @@ void workloads_stop(void);
 bool workloads_are_idle(void);
 /* Runs the final checks. All workers must be idle. */
 void workloads_finish(void);
-/* Returns the fewest replies that any worker has received since the last call, or UINT64_MAX if
- * there are no workers. */
-uint64_t workloads_progress(void);
+void workloads_set_reply_timeout(uint64_t ns);
+/* Returns the fewest replies that any worker has received since the last call that reset the
+ * counts, or UINT64_MAX if there are no workers. */
+uint64_t workloads_progress(bool resets);
 uint64_t workloads_operations(void);
 /* Returns a project that the workers are using, or NULL. */
 const char *workloads_some_project(void);
