@@ -539,6 +539,7 @@ void router_add_shard(struct router *router) {
 }
 
 void router_free(struct router *router) {
+    router->is_closing = true;
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
         lead_abandon(route);

@@ -46,6 +46,7 @@ struct router {
     uint64_t arrivals;
     uint64_t sampled_ms; /* when timeouts_tick() last visited them */
     uint64_t waited_ms[WAIT_REASONS];
+    bool is_closing;            /* router_free() has begun. */
     struct list_node resenders; /* of the queues that are not open */
     struct list_node gate;      /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;     /* New operations for these shards also wait in `gate`. */

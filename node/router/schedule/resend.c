@@ -39,9 +39,11 @@ struct resender {
     enum wait_reason denial;      /* why the leader has denied a grant, until one is applied */
     uint64_t next_ms;             /* No resend begins before this time. */
     struct op grant;              /* valid in GRANT_IN_FLIGHT */
+    struct buffer project;        /* the name in the latest grant */
     enum grant_state grant_state; /* of the latest grant; GRANT_FAILED before the first */
     /* A grant for scripts has an unknown outcome. If it were applied late, it could let a script
-     * overtake a postponed one, so the queue does not open until another grant has been applied. */
+     * overtake a postponed one, so the queue does not open until another grant has been applied,
+     * or the project has left the shard. */
     bool has_lost_grant;
     bool lacks_space; /* The leader has refused the latest grant for lack of disk space. */
     unsigned size;    /* the limit for the operations of one resend; 0 before the first */
@@ -106,6 +108,7 @@ static void on_grant_result(struct op *grant, struct result *result) {
     resender->lacks_space = result->kind == RESULT_ERROR && result->code == ERROR_NOSPACE;
     resender->grant_state = is_applied ? GRANT_APPLIED : GRANT_FAILED;
     resender->has_lost_grant = resender->route->is_scripts && !is_applied &&
+                               result->code != ERROR_ELSEWHERE &&
                                (resender->has_lost_grant || result->code == ERROR_UNCERTAIN);
     resender->next_ms = is_applied ? 0 : router_now(router) + ROUTER_RETRY_MS;
     back_off_if_fruitless(resender);
@@ -218,20 +221,11 @@ static unsigned sort_queue(struct router *router, struct resender *resender) {
     return n;
 }
 
-static void send_grant(struct router *router, struct resender *resender, const struct op *first) {
-    const struct command command = {.kind = COMMAND_GRANT_CREDIT,
-                                    .flags =
-                                        (first->submission.is_script ? COMMAND_FLAG_SCRIPTS
-                                         : is_urgent(first)          ? COMMAND_FLAG_URGENT
-                                                                     : 0) |
-                                        (first->submission.needs_permit ? COMMAND_FLAG_LARGE : 0),
-                                    .project = command_project(buffer_slice(&first->command))};
-    struct route *route = router_route(router, first->shard, false);
-    uint64_t credit = is_urgent(first) ? CREDIT_ONE_WRITE
-                      : neighbors_in_node(route, first->submission.project)
-                          ? THRESHOLD(GRANT_SHARED)
-                          : THRESHOLD(GRANT_ALONE);
-    resender->grant = (struct op){.shard = first->shard,
+static void submit_grant(struct router *router, struct resender *resender, uint8_t flags,
+                         uint64_t credit) {
+    const struct command command = {
+        .kind = COMMAND_GRANT_CREDIT, .flags = flags, .project = buffer_slice(&resender->project)};
+    resender->grant = (struct op){.shard = resender->route->number,
                                   .stays = true,
                                   .is_write = true,
                                   .done = on_grant_result,
@@ -239,6 +233,22 @@ static void send_grant(struct router *router, struct resender *resender, const s
     resender->grant_state = GRANT_IN_FLIGHT;
     command_encode_numbers(&resender->grant.command, &command, &credit, 1);
     router_submit(router, &resender->grant);
+}
+
+static void send_grant(struct router *router, struct resender *resender, const struct op *first) {
+    uint8_t flags = (first->submission.is_script ? COMMAND_FLAG_SCRIPTS
+                     : is_urgent(first)          ? COMMAND_FLAG_URGENT
+                                                 : 0) |
+                    (first->submission.needs_permit ? COMMAND_FLAG_LARGE : 0);
+    struct route *route = router_route(router, first->shard, false);
+    uint64_t credit = is_urgent(first) ? CREDIT_ONE_WRITE
+                      : neighbors_in_node(route, first->submission.project)
+                          ? THRESHOLD(GRANT_SHARED)
+                          : THRESHOLD(GRANT_ALONE);
+    CHECKED_ASSERT(first->shard == resender->route->number);
+    resender->project.size = 0;
+    buffer_append_slice(&resender->project, command_project(buffer_slice(&first->command)));
+    submit_grant(router, resender, flags, credit);
 }
 
 static void begin_resend(struct router *router, struct resender *resender, unsigned n) {
@@ -263,6 +273,7 @@ static void reopen_queue(struct resender *resender) {
     resender->queue->resender = NULL;
     project_queue_set_state(resender->queue, QUEUE_OPEN, UINT_MAX);
     list_remove(&resender->link);
+    buffer_free(&resender->project);
     mem_free(resender);
 }
 
@@ -291,6 +302,9 @@ static void advance(struct router *router, struct resender *resender) {
         reopen_queue(resender);
     } else if (n > 0) {
         begin_resend(router, resender, n < resender->size ? n : resender->size);
+    } else if (queue->n_members == 0 && !router->is_closing) {
+        /* Only a lost grant keeps an empty queue closed, and no further script may ever come. */
+        submit_grant(router, resender, COMMAND_FLAG_SCRIPTS, THRESHOLD(GRANT_SHARED));
     }
     router_drain(route);
 }
