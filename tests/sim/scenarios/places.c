@@ -417,12 +417,13 @@ static bool can_serve(const struct node *node) {
     return readiness_can_serve(collector_status(node->server->collector));
 }
 
+/* Every node lacks one link, so no node is fitter to lead. */
 SCENARIO(readiness_fails_if_only_this_node_cannot_reach_a_leader) {
-    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 3, .rebalance = true});
-    UNTIL(cluster_leader(0) == 1 && cluster_leader(1) == 2 && cluster_leader(2) == 3);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .rebalance = true});
+    UNTIL(cluster_leader(0) == 1);
     run_for_ms(1000);
-    net_path(1, 3)->cut = true;
-    net_path(3, 1)->cut = true;
+    net_path(1, 3)->cut = net_path(3, 1)->cut = true;
+    net_path(2, 4)->cut = net_path(4, 2)->cut = true;
     run_for_ms(12000);
     EXPECT(cluster_leader(0) == 1 && can_serve(cluster_node(2)) && !can_serve(cluster_node(3)));
 }
