@@ -211,6 +211,17 @@ static void give_up_sending(struct group_peer *peer) {
     peer->sent_commit = 0;
 }
 
+/* A configuration in which this node is the only voter must be durable here before it is sent.
+ * Otherwise, a power loss could leave it only on the demoted node. libraft would not let that node
+ * campaign, and the node would not vote for this one's shorter log. */
+static bool awaits_own_disk(const struct group_peer *peer) {
+    const struct group *group = peer->group;
+    uint64_t voters[LIMIT_NODES];
+    uint64_t next = peer->queue.prev + 1;
+    return next == libraft_changing_configuration(&group->raft) &&
+           next > libraft_durable_index(&group->raft) && group_voters(group, voters) == 1;
+}
+
 static void pump_peer(struct group_peer *peer);
 
 static void entries_read(void *data, enum error_code code, uint64_t first,
@@ -227,7 +238,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     unsigned next = 0;
     bool current = libraft_state(&group->raft) == RAFT_LEADER &&
                    raft_current_term(&group->raft) == peer->read_term;
-    while (current && next < n) {
+    while (current && next < n && !awaits_own_disk(peer)) {
         struct append_queue *queue = &peer->queue;
         if (append_queue_is_empty(queue) || queue->prev + 1 != first + next) {
             break; /* the queued range changed during the read */
@@ -289,7 +300,7 @@ static void read_entries(struct group_peer *peer) {
 static void pump_peer(struct group_peer *peer) {
     struct group *group = peer->group;
     struct group_port *port = &group->options.port;
-    while (!peer->reading && !append_queue_is_empty(&peer->queue)) {
+    while (!peer->reading && !append_queue_is_empty(&peer->queue) && !awaits_own_disk(peer)) {
         uint64_t term;
         enum log_entry_kind kind;
         uint64_t first = peer->queue.prev + 1;

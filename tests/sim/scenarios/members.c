@@ -69,6 +69,38 @@ SCENARIO(a_promoted_standby_votes) {
     EXPECT_ANSWER("1", leader->id, "GET a");
 }
 
+static void demote_others(void *data) {
+    const struct node *leader = data;
+    struct group *group = shards_group(leader->server->shards, 0);
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(group, servers);
+    for (unsigned i = 0; i < n; i++) {
+        servers[i].voter = servers[i].id == leader->id;
+    }
+    struct payload *config = group_encode_config(servers, n);
+    EXPECT(group_propose_config(group, clock_monotonic_ms(), config));
+    payload_unref(config);
+}
+
+/* If only the demoted node kept that entry, it would neither campaign nor vote for a shorter log.
+ */
+SCENARIO(the_last_voter_loses_power_while_it_demotes_the_other) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 2});
+    settle_levels();
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    struct disk_faults *faults = &leader->host->disk->faults;
+    faults->survival_chance = 0;
+    faults->holds = true;
+    run_in_node(leader, demote_others, leader);
+    run_for_ms(2 * HEARTBEAT_MS);
+    node_kill(leader, true);
+    faults->holds = false;
+    node_start(leader);
+    UNTIL(cluster_leader(0) != 0);
+    EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
+}
+
 /* A leader that knows of the pending addition refuses the removal. */
 static void remove_unless_adding(void *data) {
     const struct request *request = data;
