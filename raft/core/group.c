@@ -639,7 +639,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
         }
         for (unsigned i = 0; i < group->n_peers; i++) {
             if (!append_queue_is_empty(&group->peers[i].queue) && !group->peers[i].reading) {
-                next = now_ms + 2; /* waits for room in the peer's queue, or for the disk */
+                next = now_ms + 2; /* waits for room in the peer's queue, or for a commit */
             }
         }
         next = group_announce_commit(group, next);

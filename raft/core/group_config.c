@@ -94,6 +94,17 @@ unsigned group_voters(const struct group *group, uint64_t ids[LIMIT_NODES]) {
     return group_config_voters(libraft_configuration(&group->raft), ids);
 }
 
+bool group_is_voter(const struct group *group, uint64_t id) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    for (unsigned i = 0; i < n; i++) {
+        if (voters[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool group_self_votes(const struct group *group, struct slice config, bool alone) {
     struct raft_configuration decoded;
     uint64_t voters[LIMIT_NODES];

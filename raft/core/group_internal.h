@@ -267,6 +267,8 @@ uint64_t group_quorum_acked_ms(const struct group *group);
 /* Decodes into *config, which the caller must close or pass to libraft. On failure, returns false
  * and leaves it empty. */
 bool group_config_decode(struct slice bytes, struct raft_configuration *config);
+/* Whether the node is a voter in the newest configuration. */
+bool group_is_voter(const struct group *group, uint64_t id);
 /* Returns true if this node is a voter in `config`. With `alone`, it must be the only voter. */
 bool group_self_votes(const struct group *group, struct slice config, bool alone);
 /* Returns a server's address in the current configuration, or "unknown". */

@@ -178,17 +178,6 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
     return n;
 }
 
-static bool is_voter(const struct group *group, uint64_t id) {
-    uint64_t voters[LIMIT_NODES];
-    unsigned n = group_voters(group, voters);
-    for (unsigned i = 0; i < n; i++) {
-        if (voters[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Steps down by simulating a reply from a higher term. */
 static void step_down(struct group *group, struct raft_message *message) {
     message->type = RAFT_APPEND_ENTRIES_RESULT;
@@ -203,7 +192,7 @@ static void step_down(struct group *group, struct raft_message *message) {
 static void meet_other_leader(struct group *group, struct raft_message *message,
                               const struct raft_wire *wire) {
     group_report_conflict(group, message->server_id, wire->append.commit);
-    if (!is_voter(group, message->server_id)) {
+    if (!group_is_voter(group, message->server_id)) {
         return;
     }
     if (wire->append.commit <= group_last_index(group)) {
@@ -318,7 +307,7 @@ static bool has_discarded_log(const struct group *group, uint64_t node,
  * snapshot instead. */
 static void repair_follower(struct group *group, const struct group_peer *peer,
                             struct raft_message *message) {
-    if (is_voter(group, peer->id)) {
+    if (group_is_voter(group, peer->id)) {
         step_down(group, message);
     } else {
         group_note_snapshot_needed(group, peer->id);
@@ -416,7 +405,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
 static void deliver_to_voter(struct group *group, struct raft_message *message) {
     bool may_vote_when_empty =
         group->options.may_vote_when_empty && group->options.floor.index == 0;
-    if (is_voter(group, group->options.self) ||
+    if (group_is_voter(group, group->options.self) ||
         (libraft_configuration(&group->raft)->n == 0 && !may_vote_when_empty) ||
         libraft_state(&group->raft) != RAFT_FOLLOWER) {
         deliver(group, message);

@@ -211,15 +211,14 @@ static void give_up_sending(struct group_peer *peer) {
     peer->sent_commit = 0;
 }
 
-/* A configuration in which this node is the only voter must be durable here before it is sent.
- * Otherwise, a power loss could leave it only on the demoted node. libraft would not let that node
- * campaign, and the node would not vote for this one's shorter log. */
-static bool awaits_own_disk(const struct group_peer *peer) {
+/* A non-voter gets a configuration only once it is committed. If the leader died while only the
+ * demoted node had that entry, the other voters could need its vote. It would refuse their shorter
+ * logs, and libraft would not let it campaign. */
+static bool awaits_commit(const struct group_peer *peer) {
     const struct group *group = peer->group;
-    uint64_t voters[LIMIT_NODES];
     uint64_t next = peer->queue.prev + 1;
     return next == libraft_changing_configuration(&group->raft) &&
-           next > libraft_durable_index(&group->raft) && group_voters(group, voters) == 1;
+           next > raft_commit_index(&group->raft) && !group_is_voter(group, peer->id);
 }
 
 static void pump_peer(struct group_peer *peer);
@@ -238,7 +237,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     unsigned next = 0;
     bool current = libraft_state(&group->raft) == RAFT_LEADER &&
                    raft_current_term(&group->raft) == peer->read_term;
-    while (current && next < n && !awaits_own_disk(peer)) {
+    while (current && next < n && !awaits_commit(peer)) {
         struct append_queue *queue = &peer->queue;
         if (append_queue_is_empty(queue) || queue->prev + 1 != first + next) {
             break; /* the queued range changed during the read */
@@ -300,7 +299,7 @@ static void read_entries(struct group_peer *peer) {
 static void pump_peer(struct group_peer *peer) {
     struct group *group = peer->group;
     struct group_port *port = &group->options.port;
-    while (!peer->reading && !append_queue_is_empty(&peer->queue) && !awaits_own_disk(peer)) {
+    while (!peer->reading && !append_queue_is_empty(&peer->queue) && !awaits_commit(peer)) {
         uint64_t term;
         enum log_entry_kind kind;
         uint64_t first = peer->queue.prev + 1;

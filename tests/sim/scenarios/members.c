@@ -69,13 +69,13 @@ SCENARIO(a_promoted_standby_votes) {
     EXPECT_ANSWER("1", leader->id, "GET a");
 }
 
-static void demote_others(void *data) {
-    const struct node *leader = data;
-    struct group *group = shards_group(leader->server->shards, 0);
+static void demote_subject(void *data) {
+    const struct request *request = data;
+    struct group *group = shards_group(request->at->server->shards, 0);
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(group, servers);
     for (unsigned i = 0; i < n; i++) {
-        servers[i].voter = servers[i].id == leader->id;
+        servers[i].voter = servers[i].id != request->subject;
     }
     struct payload *config = group_encode_config(servers, n);
     EXPECT(group_propose_config(group, clock_monotonic_ms(), config));
@@ -92,11 +92,29 @@ SCENARIO(the_last_voter_loses_power_while_it_demotes_the_other) {
     struct disk_faults *faults = &leader->host->disk->faults;
     faults->survival_chance = 0;
     faults->holds = true;
-    run_in_node(leader, demote_others, leader);
+    run_in_node(leader, demote_subject,
+                &(struct request){.at = leader, .subject = other_node(leader->id, 0)->id});
     run_for_ms(2 * HEARTBEAT_MS);
     node_kill(leader, true);
     faults->holds = false;
     node_start(leader);
+    UNTIL(cluster_leader(0) != 0);
+    EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
+}
+
+/* The two remaining voters do not hear of the demotion, so they need the demoted node's vote. */
+SCENARIO(the_leader_of_four_voters_dies_while_it_demotes_one) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4});
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct node *demoted = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    settle_cluster();
+    partition_network(bit(leader) | bit(demoted));
+    run_in_node(leader, demote_subject, &(struct request){.at = leader, .subject = demoted->id});
+    run_for_ms(2 * HEARTBEAT_MS);
+    node_kill(leader, true);
+    partition_network(0);
     UNTIL(cluster_leader(0) != 0);
     EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
 }
