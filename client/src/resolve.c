@@ -155,12 +155,12 @@ struct node *resolve_take_answer(ikv_client *client) {
         node = resolution->node;
         if (node != NULL) {
             node->resolution = NULL;
-        }
-        if (node != NULL && (resolution->n_addresses > 0 || !has_proven_address(node))) {
-            node->n_addresses = resolution->n_addresses;
-            node->lookup_error = resolution->error;
-            node->next_address = find_address(resolution, &node->addresses[node->next_address]);
-            memcpy(node->addresses, resolution->addresses, sizeof node->addresses);
+            if (resolution->n_addresses > 0 || !has_proven_address(node)) {
+                node->n_addresses = resolution->n_addresses;
+                node->lookup_error = resolution->error;
+                node->next_address = find_address(resolution, &node->addresses[node->next_address]);
+                memcpy(node->addresses, resolution->addresses, sizeof node->addresses);
+            }
             node->resolved_until_ms = client->now_ms + DNS_CACHE_TTL_MS;
         }
         free(resolution);

@@ -42,8 +42,7 @@ struct resender {
     struct buffer project;        /* the name in the latest grant */
     enum grant_state grant_state; /* of the latest grant; GRANT_FAILED before the first */
     /* A grant for scripts has an unknown outcome. If it were applied late, it could let a script
-     * overtake a postponed one, so the queue does not open until another grant has been applied,
-     * or the project has left the shard. */
+     * overtake a postponed one, so the queue does not open until another grant has been applied. */
     bool has_lost_grant;
     bool lacks_space; /* The leader has refused the latest grant for lack of disk space. */
     unsigned size;    /* the limit for the operations of one resend; 0 before the first */
@@ -90,6 +89,7 @@ static void back_off_if_fruitless(struct resender *resender) {
 }
 
 static void on_grant_result(struct op *grant, struct result *result) {
+    enum { EMPTY_RETRY_MS = 250 }; /* No client is waiting, but one may arrive meanwhile. */
     struct resender *resender = grant->data;
     const struct router *router = resender->route->router;
     bool is_applied = result->kind == RESULT_OK;
@@ -108,9 +108,9 @@ static void on_grant_result(struct op *grant, struct result *result) {
     resender->lacks_space = result->kind == RESULT_ERROR && result->code == ERROR_NOSPACE;
     resender->grant_state = is_applied ? GRANT_APPLIED : GRANT_FAILED;
     resender->has_lost_grant = resender->route->is_scripts && !is_applied &&
-                               result->code != ERROR_ELSEWHERE &&
                                (resender->has_lost_grant || result->code == ERROR_UNCERTAIN);
-    resender->next_ms = is_applied ? 0 : router_now(router) + ROUTER_RETRY_MS;
+    uint64_t delay_ms = resender->queue->n_members > 0 ? ROUTER_RETRY_MS : EMPTY_RETRY_MS;
+    resender->next_ms = is_applied ? 0 : router_now(router) + delay_ms;
     back_off_if_fruitless(resender);
 }
 
