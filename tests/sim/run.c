@@ -381,13 +381,13 @@ static bool all_idle(void) {
     return clients_are_idle() && workloads_are_idle();
 }
 
-/* All clients must complete an operation within the same step. With lowered thresholds, ordinary
- * requests can be throttled for longer than a step, so each client may do so in a different one.
+/* All clients must complete an operation within the same step. If all requests count as costly,
+ * they can be throttled for longer than a step, so each client may do so in a different one.
  * Clients must also wait for their replies then, because the writes that they abandon still run,
  * and would keep their project throttled. */
 static void expect_progress(void) {
-    bool needs_same_step = !thresholds_are_lowered();
-    if (thresholds_are_lowered()) {
+    bool needs_same_step = !thresholds_throttle_all();
+    if (thresholds_throttle_all()) {
         clients_set_reply_timeout(PATIENT_TIMEOUT);
         workloads_set_reply_timeout(PATIENT_TIMEOUT);
     }

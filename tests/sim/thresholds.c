@@ -143,10 +143,6 @@ void thresholds_minimize(void) {
     is_lowered = true;
 }
 
-bool thresholds_are_lowered(void) {
-    return is_lowered;
-}
-
 uint64_t thresholds_stretch_work(uint64_t us) {
     enum { LEAST_US = 20000 };
     return is_lowered && us < LEAST_US ? LEAST_US : us;
@@ -159,6 +155,10 @@ static unsigned find(const char *name) {
         }
     }
     sim_fail("THRESHOLD %s is missing from tests/sim/thresholds.c", name);
+}
+
+bool thresholds_throttle_all(void) {
+    return is_lowered && ceilings[find("ORDINARY_WORK")] != UINT64_MAX;
 }
 
 void thresholds_minimize_sizes(void) {

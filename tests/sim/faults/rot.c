@@ -11,7 +11,7 @@
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/platform/disk.h"
 
-enum { STEP_MS = 150, CORRUPTIONS_MAX = 6 };
+enum { STEP_MS = 150, CORRUPTIONS_MAX = 6, REPLY_DELAY_S = 5 };
 
 static struct node *victim;
 static unsigned corruptions_left;
@@ -19,7 +19,7 @@ static uint64_t until_ns;
 /* Shards whose scrub has begun, or has also ended, since the last strike. */
 static uint64_t begun;
 static uint64_t verified;
-static bool lacked_successor; /* See note_lack_of_successor(). */
+static uint64_t may_fail_until_ns; /* See note_lack_of_successor(). */
 
 bool rot_is_present(void) {
     return victim != NULL;
@@ -30,7 +30,8 @@ void rot_on_scrub(const struct node *node, unsigned shard) {
 }
 
 bool rot_explains_error(struct slice text) {
-    return lacked_successor && slice_contains(text, "no healthy replica is available");
+    return kernel_now() < may_fail_until_ns &&
+           slice_contains(text, "no healthy replica is available");
 }
 
 /* Other faults can keep every healthy replica unreachable or behind. The victim then keeps leading,
@@ -38,8 +39,10 @@ bool rot_explains_error(struct slice text) {
 static void note_lack_of_successor(const struct job *job) {
     const struct group *group = shards_group(victim->server->shards, job->shard);
     uint64_t successor = group_best_successor(group, GROUP_HEALTHY);
-    lacked_successor |=
-        successor == 0 || group_match_index(group, successor) < group_commit_index(group);
+    if (group_role(group) == GROUP_LEADER &&
+        (successor == 0 || group_match_index(group, successor) < group_commit_index(group))) {
+        may_fail_until_ns = kernel_now() + REPLY_DELAY_S * SIM_S;
+    }
 }
 
 void rot_on_job(const struct node *node, const struct job *job) {
@@ -122,7 +125,6 @@ static void step(void *data) {
         sim_log("n%u has no corrupt files", victim->id);
         victim->may_have_bit_rot = false;
         victim = NULL;
-        lacked_successor = false;
     } else if (victim == NULL && may_strike && cluster_count_members() >= 3 &&
                !nemesis_is_replacing() && cluster_is_healthy(reason, sizeof reason)) {
         victim = cluster_node(cluster_some_member());
