@@ -30,7 +30,8 @@ struct shard_flusher {
     bool has_compacted_all;    /* The last step found nothing to do. */
     bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
     uint64_t corrupt_until_ms; /* A compaction that hit corruption is not repeated before then. */
-    uint64_t compact_again_ms; /* when has_compacted_all expires */
+    uint64_t compaction_failed_ms; /* when one last found the disk full */
+    uint64_t compact_again_ms;     /* when has_compacted_all expires */
 
     /* The latest flush that was larger than the free space: see note_overflow(). */
     struct overflow {
@@ -86,10 +87,14 @@ static uint64_t live_bytes(const struct shard *shard) {
 }
 
 /* Each attempt at such a flush fills the disk for a moment, during which deletions fail. It is
- * therefore repeated only rarely, unless the disk has gained space or data has been deleted. */
+ * therefore repeated only rarely, unless the disk has gained space or data has been deleted. A
+ * failure proves nothing if a compaction has filled the disk at the same time. */
 static void note_overflow(struct shard *shard, uint64_t free_bytes) {
     enum { OVERFLOW_RETRY_MS = 60000 };
-    if (free_bytes > negligible_bytes(shard) && free_bytes < shard->state.memtable_bytes) {
+    bool had_disk_alone = !shard->flusher->is_compacting &&
+                          shard->flusher->compaction_failed_ms < shard->flusher->began_ms;
+    if (had_disk_alone && free_bytes > negligible_bytes(shard) &&
+        free_bytes < shard->state.memtable_bytes) {
         shard->flusher->overflow =
             (struct overflow){.free_bytes = free_bytes,
                               .live_bytes = shard->flusher->live_bytes,
@@ -318,6 +323,9 @@ static void on_compaction_done(struct job *job) {
     shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->compaction.did_work;
     shard->flusher->has_compacted_idle =
         shard->flusher->has_compacted_all && job->compaction.is_idle;
+    if (job->code == ERROR_NOSPACE) {
+        shard->flusher->compaction_failed_ms = shard_now_ms(shard);
+    }
     if (job->code == ERROR_CORRUPT) {
         shard->flusher->corrupt_until_ms = shard_now_ms(shard) + RECHECK_MS;
     }
