@@ -13,6 +13,7 @@
 #include "tests/sim/faults/upgrades.h"
 #include "tests/sim/platform/disk.h"
 #include "tests/sim/platform/network.h"
+#include "tests/sim/platform/sandboxes.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/workloads/client.h"
 
@@ -721,6 +722,7 @@ void nemesis_heal(void) {
     healing = true;
     members_heal();
     upgrades_heal();
+    sandboxes_end_delays();
     epoch++;
     all_paths(repair_path);
     for (unsigned i = 1; i <= n_nodes(); i++) {

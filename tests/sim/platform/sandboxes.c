@@ -9,6 +9,8 @@
  *   slow  Like `add`, but takes ARGV[2] milliseconds.
  *
  * Frames are delayed, and a sandbox sometimes dies with several scripts. */
+#include "tests/sim/platform/sandboxes.h"
+
 #include <uv.h>
 
 #include "base/mem.h"
@@ -42,6 +44,12 @@ struct sandboxes {
     bool is_slow;
     struct sandbox sandboxes[SANDBOXES];
 };
+
+static bool have_delays_ended;
+
+void sandboxes_end_delays(void) {
+    have_delays_ended = true;
+}
 
 /* ---- scripts ---- */
 
@@ -131,7 +139,7 @@ static void finish(void *data, struct slice frame) {
  * gateways query the outcomes. */
 static void run_batch(struct sandbox *sandbox, struct reader batch) {
     struct runner *runner = &sandbox->runner;
-    bool is_slow = sandbox->all->is_slow && kernel_random(4) == 0;
+    bool is_slow = sandbox->all->is_slow && kernel_random(4) == 0 && !have_delays_ended;
     (void)reader_u32(&batch);
     uint32_t n = runner_begin_batch(runner, &batch);
     sandbox->extra_ns = is_slow ? (SLOW_MS + kernel_random(SLOW_MS)) * SIM_MS : 0;
