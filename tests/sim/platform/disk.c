@@ -520,6 +520,9 @@ int disk_sync(struct disk *disk, struct inode *inode) {
     uint64_t ns = kernel_delay(disk->faults.sync_ns);
     if (disk->faults.stall > 0 && kernel_chance(disk->faults.stall)) {
         ns = kernel_delay(disk->faults.stall_ns);
+        if (kernel_now() + ns > disk->stalled_until_ns) {
+            disk->stalled_until_ns = kernel_now() + ns;
+        }
         cover("stalled sync");
     }
     if (thread_current() != NULL) {

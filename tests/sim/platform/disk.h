@@ -86,6 +86,7 @@ struct disk {
     uint64_t used;
     uint64_t n_refused_for_space; /* calls that have failed with ENOSPC */
     uint32_t generation;
+    uint64_t stalled_until_ns;     /* when the longest stalled sync ends */
     bool has_failed_sync;          /* A sync has failed since the last power loss. */
     bool has_failed_database_sync; /* That sync was of a database or its WAL. */
     bool can_punch_holes;          /* the file system can punch holes */
