@@ -199,6 +199,7 @@ void shard_on_group_event(struct shard *shard, const struct group_event *event) 
     case GROUP_SNAPSHOT_NEEDED:
         shard_send_snapshot(shard, event->node);
         return;
+    case GROUP_LINK_BACKLOGGED:
     case GROUP_CONFLICT:
     case GROUP_DIVERGED:
         return; /* These concern the whole node. */

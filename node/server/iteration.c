@@ -22,6 +22,8 @@ static void on_group_event(struct server *server, unsigned shard, const struct g
         divergence_stop(&server->local, shard, event);
     } else if (event->kind == GROUP_CONFLICT) {
         divergence_log_conflict(&server->conflict_logged_ms, shard, event);
+    } else if (event->kind == GROUP_LINK_BACKLOGGED) {
+        peers_discard_backlog(server->peers, event->node);
     } else if (event->kind != GROUP_SNAPSHOT_NEEDED ||
                server_claim_snapshot(server, shard, event->node, now_ms)) {
         shard_on_group_event(shards_get(server->shards, shard), event);

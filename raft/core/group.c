@@ -364,7 +364,7 @@ static bool take_clock_event(struct group *group, struct group_event *event) {
 static bool has_events(const struct group *group) {
     const struct group_pending_events *due = &group->due;
     return due->role || due->installed || due->commit || due->reads || due->snapshots > 0 ||
-           due->conflict.node != 0;
+           due->backlogged != 0 || due->conflict.node != 0;
 }
 
 static bool take_flagged_event(bool *flag, enum group_event_kind kind, struct group_event *event) {
@@ -384,6 +384,11 @@ bool group_take_event(struct group *group, uint64_t now_ms, struct group_event *
     if (due->conflict.node != 0) {
         *event = due->conflict;
         due->conflict.node = 0;
+        return true;
+    }
+    if (due->backlogged != 0) {
+        *event = (struct group_event){.kind = GROUP_LINK_BACKLOGGED, .node = due->backlogged};
+        due->backlogged = 0;
         return true;
     }
     if (take_flagged_event(&due->role, GROUP_ROLE_CHANGED, event) ||
@@ -657,6 +662,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
         /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);
         peer->match_at_connect = group_match_index(group, node);
+        peer->connected_ms = group->now_ms;
         peer->stopping = false;
         peer->conflict.term = 0; /* The node may have been replaced. */
     }

@@ -68,6 +68,9 @@ enum group_event_kind {
     /* Follower `node` needs truncated entries. The event repeats, so ignore it while a snapshot is
      * being sent. */
     GROUP_SNAPSHOT_NEEDED,
+    /* The link to `node` still delivers appends from before this node stepped down. They keep that
+     * node from electing a successor, so the link should be replaced. */
+    GROUP_LINK_BACKLOGGED,
     GROUP_CONFLICT, /* The log conflicts with that of `node` at `index`; see group_conflicts.c. */
     GROUP_DIVERGED  /* Likewise, but `node` is a leader with a quorum. The replica must stop. */
 };

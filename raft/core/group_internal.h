@@ -74,6 +74,8 @@ struct group_peer {
     bool stopping;             /* as the peer last reported */
     bool lags;                 /* as the peer last reported */
     bool joining;              /* as the peer last reported */
+    uint64_t connected_ms;     /* when the link to it last came up */
+    uint64_t backlog_seen_ms;  /* when it first answered an old append after a step-down */
     bool needs_snapshot;       /* a GROUP_SNAPSHOT_NEEDED event is pending */
     enum group_peer_role role;
     /* Lag is measured in rounds (dissertation 4.2.1). A round ends when the follower has stored
@@ -118,6 +120,7 @@ struct group_pending_events {
     bool reads;
     bool installed;
     unsigned snapshots;          /* number of peers that need a snapshot */
+    uint64_t backlogged;         /* the node of a GROUP_LINK_BACKLOGGED event, or 0 */
     struct group_event conflict; /* none if its node is 0 */
 };
 

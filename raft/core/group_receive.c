@@ -327,6 +327,24 @@ static void measure_lag(const struct group *group, struct group_peer *peer, uint
     }
 }
 
+/* A link that loses packets can deliver a deposed leader's appends for many seconds, and each of
+ * them restarts the follower's election timer. A follower that was merely paused answers all of
+ * them at once, so the backlog must also last. */
+static void detect_backlog(struct group *group, struct group_peer *peer,
+                           const struct raft_wire *wire) {
+    uint64_t sent_ms = wire->append_result.heard_ms;
+    if (group_leader(group) != 0 || wire->term != raft_current_term(&group->raft) ||
+        sent_ms <= peer->connected_ms ||
+        sent_ms + group->options.election_ms > peer->append_sent_ms) {
+        return;
+    }
+    if (peer->backlog_seen_ms < peer->append_sent_ms) {
+        peer->backlog_seen_ms = group->now_ms;
+    } else if (group->now_ms >= peer->backlog_seen_ms + group->options.election_ms / 2) {
+        group->due.backlogged = peer->id;
+    }
+}
+
 static void receive_append_result(struct group *group, struct raft_message *message,
                                   const struct raft_wire *wire) {
     struct group_peer *peer = group_peer_of(group, message->server_id);
@@ -342,6 +360,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
                                                                             : GROUP_HEALTHY;
         peer->role = (wire->sender_flags & RAFT_SENDER_READ_REPLICA) != 0 ? GROUP_PEER_READ_REPLICA
                                                                           : GROUP_PEER_MAY_VOTE;
+        detect_backlog(group, peer, wire);
     }
     if (has_discarded_log(group, message->server_id, wire)) {
         group_note_snapshot_needed(group, message->server_id);

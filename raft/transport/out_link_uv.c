@@ -34,7 +34,9 @@ void out_link_abort(struct out_link *link) {
     }
     link->state = OUT_CLOSED;
     link->peer->out = NULL;
-    uv_close((uv_handle_t *)&link->tcp, on_handle_closed);
+    if (!link->resets || uv_tcp_close_reset(&link->tcp, on_handle_closed) != 0) {
+        uv_close((uv_handle_t *)&link->tcp, on_handle_closed);
+    }
     uv_close((uv_handle_t *)&link->deadline, on_handle_closed);
 }
 
@@ -85,6 +87,11 @@ static void out_link_end(struct out_link *link, bool gone) {
     if (gone && !peers->closing && callbacks->on_gone != NULL) {
         callbacks->on_gone(callbacks->data, peer->address.id);
     }
+}
+
+void out_link_reset(struct out_link *link) {
+    link->resets = true;
+    out_link_end(link, false);
 }
 
 /* Closes the link after a failed dial. Logs the error only if it differs from the previous one. */

@@ -202,5 +202,8 @@ uint64_t peers_bulk_queued(const struct peers *peers, uint64_t node, uint16_t gr
 
 /* Closes both links to a node, so that its handshake is checked again. */
 void peers_reconnect(struct peers *peers, uint64_t node);
+/* Replaces the outgoing link to a node, if it is up, and discards what that link has not delivered,
+ * including the data in the kernel. */
+void peers_discard_backlog(struct peers *peers, uint64_t node);
 /* Whether every peer has accepted or refused a handshake from this process since it was added. */
 bool peers_have_all_answered(const struct peers *peers);

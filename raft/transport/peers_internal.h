@@ -50,6 +50,7 @@ struct out_link {
     uint64_t epoch;
     unsigned revision; /* of the acceptor */
     bool writing;      /* `write` is in progress */
+    bool resets;       /* closing discards the data that the kernel has not delivered */
     bool batching;     /* that write holds a batch from `queues` */
     struct peer_queues *queues;
     struct wire_handshake_decoder handshake_decoder;
@@ -148,6 +149,8 @@ void out_link_flush(struct out_link *link);
 void out_link_dial_now(struct peer *peer);
 /* Closes the link without running callbacks or scheduling another dial. */
 void out_link_abort(struct out_link *link);
+/* Closes an established link without sending the rest of its data, and dials again. */
+void out_link_reset(struct out_link *link);
 
 /* in_link_uv.c */
 void in_link_accept(struct peers *peers);

@@ -393,6 +393,16 @@ bool peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
     return link != NULL && peer_queues_push(link->queues, priority, message);
 }
 
+void peers_discard_backlog(struct peers *peers, uint64_t node) {
+    struct out_link *link = up_link(peers, node);
+    if (link != NULL) {
+        peers_log(peers, PEERS_LOG_WARNING,
+                  "node %llu: reconnecting, because delayed messages block an election",
+                  (unsigned long long)node);
+        out_link_reset(link);
+    }
+}
+
 void peers_flush(struct peers *peers) {
     peers->iteration_bytes = 0;
     for (unsigned i = 0; i < peers->n_nodes; i++) {

@@ -755,6 +755,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (group_role(group) != GROUP_LEADER) {\n"
         "        *succession = (struct succession){0};\n    }\n"
         "    if (now_ms < succession->retry_at_ms) {\n"),
+    "backlog-blocks-election": (
+        "a deposed leader keeps a link that still delivers its old appends",
+        "scenario/the_delayed_appends", "raft/core/group_receive.c",
+        "group->due.backlogged = peer->id;", "group->due.backlogged = 0;"),
+    "stall-restarts-at-election": (
+        "the stall of a state machine is measured only while it leads",
+        "scenario/a_new_leader_yields_at_once", "node/cluster/fitness/fitness.c",
+        "own->stalled_ms = has_progressed ? 0 :",
+        "own->stalled_ms = has_progressed || (!own->has_led_in_stall && "
+        "group_role(replica->group) != GROUP_LEADER) ? 0 :"),
     "unfit-leader-stays": (
         "only a full disk makes a leader yield", "node/cluster/fitness/succession.c",
         ".own_faults = faults};", ".own_faults = faults & FITNESS_DISK_LOW};"),

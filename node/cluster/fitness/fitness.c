@@ -16,6 +16,7 @@ struct shard_fitness {
     uint64_t applied_index;
     unsigned long_steps;
     uint64_t stalled_ms;
+    bool has_led_in_stall;
 };
 
 struct fitness {
@@ -112,21 +113,18 @@ static const char *describe_worst(unsigned faults) {
     return texts[worst];
 }
 
-static bool is_apply_stall(const struct fitness *fitness, const struct shard_fitness *own) {
-    return own->stalled_ms >= APPLY_STALL_UNITS * fitness->assessment.unit_ms;
-}
-
 /* A long request counts as progress. A quarantined replica yields by the rule of its Raft group.
- * The stall of a leader that has yielded is still measured, so that status can report it. */
+ * A follower's stall becomes a fault as soon as it leads, and remains one after it has yielded, so
+ * that status can report it. */
 static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t elapsed_ms) {
     struct shard_fitness *own = &fitness->of_shard[shard];
     const struct shard *replica = shards_get(fitness->shards, shard);
-    bool is_measured = group_role(replica->group) == GROUP_LEADER || is_apply_stall(fitness, own);
     bool waits_on_purpose =
         shard_is_making_child(replica) || shards_replay(fitness->shards)->on_trial != NULL;
-    if (!is_measured || waits_on_purpose || shard_is_quarantined(replica) ||
+    if (waits_on_purpose || shard_is_quarantined(replica) ||
         replica->state.applied_index >= group_commit_index(replica->group)) {
         own->stalled_ms = 0;
+        own->has_led_in_stall = false;
         return false;
     }
     unsigned long_steps = workers_long_steps(shards_workers(fitness->shards), shard);
@@ -135,7 +133,9 @@ static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t 
     own->applied_index = replica->state.applied_index;
     own->long_steps = long_steps;
     own->stalled_ms = has_progressed ? 0 : own->stalled_ms + elapsed_ms;
-    return is_apply_stall(fitness, own);
+    own->has_led_in_stall = own->stalled_ms >= APPLY_STALL_UNITS * fitness->assessment.unit_ms &&
+                            (own->has_led_in_stall || group_role(replica->group) == GROUP_LEADER);
+    return own->has_led_in_stall;
 }
 
 static void update_shard(struct fitness *fitness, unsigned shard, uint64_t elapsed_ms) {

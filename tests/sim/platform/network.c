@@ -596,6 +596,17 @@ void net_close(struct endpoint *endpoint) {
     maybe_free(endpoint);
 }
 
+void net_abort(struct endpoint *endpoint) {
+    struct endpoint *other = endpoint->other;
+    if (!endpoint->broken && other != NULL &&
+        !kernel_chance(paths[endpoint->host][other->host].drop)) {
+        send_reset(endpoint->host, other);
+    }
+    cover("aborted connection");
+    endpoint->broken = true;
+    drop_segments(endpoint);
+}
+
 bool net_reset_some(unsigned a, unsigned b) {
     struct endpoint *chosen = NULL;
     uint64_t seen = 0;

@@ -62,6 +62,9 @@ unsigned net_remote_host(const struct endpoint *endpoint);
 uint16_t net_remote_port(const struct endpoint *endpoint);
 /* Releases the endpoint. Data that was already sent is still delivered. */
 void net_close(struct endpoint *endpoint);
+/* Discards the data that is still to be sent, and resets the peer unless that packet is lost. The
+ * endpoint must still be closed. */
+void net_abort(struct endpoint *endpoint);
 /* Breaks one of the connections between two hosts; false when there is none. */
 bool net_reset_some(unsigned a, unsigned b);
 

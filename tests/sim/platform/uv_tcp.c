@@ -129,6 +129,12 @@ static void tcp_accepted(void *data, struct endpoint *endpoint) {
     uv_handle_ready(handle);
 }
 
+int uv_tcp_close_reset(uv_tcp_t *tcp, uv_close_cb close_cb) {
+    net_abort(uv_own(tcp)->endpoint);
+    uv_close((uv_handle_t *)tcp, close_cb);
+    return 0;
+}
+
 int uv_tcp_init(uv_loop_t *loop, uv_tcp_t *tcp) {
     uv_handle_init(loop, tcp, UV_TCP);
     return 0;

@@ -229,6 +229,44 @@ SCENARIO(a_leader_yields_if_its_state_machine_hangs_but_not_during_a_long_reques
     EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
 }
 
+/* The node with the hung state machine has the longer log, and so wins the election. */
+SCENARIO(a_new_leader_yields_at_once_if_its_state_machine_hung_before) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *old = leader_of(0);
+    struct node *hung = other_node(old->id, 0);
+    struct node *healthy = other_node(old->id, hung->id);
+    hold_jobs(hung, true);
+    write_for_ms(old->id, 6000);
+    EXPECT(!reports(hung, "apply_stall_seconds"));
+    set_cut(old->id, healthy->id, true);
+    EXPECT_ANSWER("OK", old->id, "SET b 1");
+    node_kill(old, false);
+    run_for_ms(3000);
+    EXPECT(cluster_leader(0) == healthy->id && reports(hung, "apply_stall_seconds"));
+}
+
+/* The links deliver a heartbeat often enough to prevent an election, but fall further and further
+ * behind. The leader steps down when the replies pause. */
+SCENARIO_SEEDS(the_delayed_appends_of_a_deposed_leader_do_not_prevent_an_election, 3) {
+    start((struct cluster_options){.n_nodes = 3, .heartbeat_ms = 100, .election_ms = 2000});
+    struct node *old = leader_of(0);
+    uint64_t terms = sum_terms();
+    EACH_NODE(id) {
+        net_path(old->id, id)->latency_ns = 150 * SIM_MS;
+    }
+    run_for_ms(20000);
+    EXPECT(sum_terms() == terms);
+    EACH_NODE(id) {
+        net_path(id, old->id)->cut = id != old->id;
+    }
+    UNTIL(group_role(group_of(old, 0)) != GROUP_LEADER);
+    EACH_NODE(id) {
+        net_path(id, old->id)->cut = false;
+    }
+    run_for_ms(12000);
+    EXPECT(cluster_leader(0) != 0);
+}
+
 SCENARIO_SEEDS(the_third_node_leads_while_a_link_is_cut, 3) {
     start(three);
     unsigned third = scenario_seed(), a = third % 3 + 1, b = a % 3 + 1;
