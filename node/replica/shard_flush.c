@@ -30,8 +30,9 @@ struct shard_flusher {
     bool has_compacted_all;    /* The last step found nothing to do. */
     bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
     uint64_t corrupt_until_ms; /* A compaction that hit corruption is not repeated before then. */
-    uint64_t compaction_failed_ms; /* when one last found the disk full */
-    uint64_t compact_again_ms;     /* when has_compacted_all expires */
+    uint64_t compaction_failed_ms; /* when a compaction last found the disk full */
+    uint64_t alone_until_ms;   /* No compaction starts beside a flush that begins before then. */
+    uint64_t compact_again_ms; /* when has_compacted_all expires */
 
     /* The latest flush that was larger than the free space: see note_overflow(). */
     struct overflow {
@@ -88,13 +89,16 @@ static uint64_t live_bytes(const struct shard *shard) {
 
 /* Each attempt at such a flush fills the disk for a moment, during which deletions fail. It is
  * therefore repeated only rarely, unless the disk has gained space or data has been deleted. A
- * failure proves nothing if a compaction has filled the disk at the same time. */
+ * failure beside a compaction of the shard proves nothing, so the next attempt runs without one. */
 static void note_overflow(struct shard *shard, uint64_t free_bytes) {
     enum { OVERFLOW_RETRY_MS = 60000 };
-    bool had_disk_alone = !shard->flusher->is_compacting &&
-                          shard->flusher->compaction_failed_ms < shard->flusher->began_ms;
-    if (had_disk_alone && free_bytes > negligible_bytes(shard) &&
-        free_bytes < shard->state.memtable_bytes) {
+    if (free_bytes <= negligible_bytes(shard) || free_bytes >= shard->state.memtable_bytes) {
+        return;
+    }
+    if (shard->flusher->is_compacting ||
+        shard->flusher->compaction_failed_ms >= shard->flusher->began_ms) {
+        shard->flusher->alone_until_ms = shard_now_ms(shard) + 2 * (uint64_t)RETRY_MS;
+    } else {
         shard->flusher->overflow =
             (struct overflow){.free_bytes = free_bytes,
                               .live_bytes = shard->flusher->live_bytes,
@@ -361,8 +365,10 @@ void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
     bool is_done = shard->flusher->has_compacted_all &&
                    (shard->flusher->has_compacted_idle || !is_idle) &&
                    now_ms < shard->flusher->compact_again_ms;
-    if (shard->flusher->is_compacting || is_done || shard->stopped || shard->is_replacing ||
-        now_ms < shard->flusher->retry_after_ms || shard_is_halted(shard) ||
+    bool awaits_flush = (shard->flusher->is_flushing ? shard->flusher->began_ms : now_ms) <
+                        shard->flusher->alone_until_ms;
+    if (shard->flusher->is_compacting || is_done || awaits_flush || shard->stopped ||
+        shard->is_replacing || now_ms < shard->flusher->retry_after_ms || shard_is_halted(shard) ||
         now_ms < shard->flusher->corrupt_until_ms ||
         (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
