@@ -658,6 +658,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
 void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
     group_set_now(group, now_ms);
     struct group_peer *peer = find_peer(group, node);
+    group->due.backlogged = group->due.backlogged == node ? 0 : group->due.backlogged;
     if (peer != NULL) {
         /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);

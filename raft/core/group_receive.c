@@ -329,12 +329,12 @@ static void measure_lag(const struct group *group, struct group_peer *peer, uint
 
 /* A link that loses packets can deliver a deposed leader's appends for many seconds, and each of
  * them restarts the follower's election timer. A follower that was merely paused answers all of
- * them at once, so the backlog must also last. */
+ * them at once, so its late replies must continue for half an election timeout. */
 static void detect_backlog(struct group *group, struct group_peer *peer,
                            const struct raft_wire *wire) {
     uint64_t sent_ms = wire->append_result.heard_ms;
     if (group_leader(group) != 0 || wire->term != raft_current_term(&group->raft) ||
-        sent_ms <= peer->connected_ms ||
+        !group_is_voter(group, peer->id) || sent_ms <= peer->connected_ms ||
         sent_ms + group->options.election_ms > peer->append_sent_ms) {
         return;
     }

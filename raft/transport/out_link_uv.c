@@ -34,7 +34,7 @@ void out_link_abort(struct out_link *link) {
     }
     link->state = OUT_CLOSED;
     link->peer->out = NULL;
-    if (!link->resets || uv_tcp_close_reset(&link->tcp, on_handle_closed) != 0) {
+    if (!link->resets_on_close || uv_tcp_close_reset(&link->tcp, on_handle_closed) != 0) {
         uv_close((uv_handle_t *)&link->tcp, on_handle_closed);
     }
     uv_close((uv_handle_t *)&link->deadline, on_handle_closed);
@@ -90,7 +90,7 @@ static void out_link_end(struct out_link *link, bool gone) {
 }
 
 void out_link_reset(struct out_link *link) {
-    link->resets = true;
+    link->resets_on_close = true;
     out_link_end(link, false);
 }
 

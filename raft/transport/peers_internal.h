@@ -48,10 +48,10 @@ struct out_link {
     enum out_state state;
     unsigned n_pending; /* handles and name look-ups that libuv still holds */
     uint64_t epoch;
-    unsigned revision; /* of the acceptor */
-    bool writing;      /* `write` is in progress */
-    bool resets;       /* closing discards the data that the kernel has not delivered */
-    bool batching;     /* that write holds a batch from `queues` */
+    unsigned revision;    /* of the acceptor */
+    bool writing;         /* `write` is in progress */
+    bool resets_on_close; /* discards the data that the kernel has not delivered */
+    bool batching;        /* that write holds a batch from `queues` */
     struct peer_queues *queues;
     struct wire_handshake_decoder handshake_decoder;
     uint8_t hello[WIRE_HANDSHAKE_MAX];

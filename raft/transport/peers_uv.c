@@ -397,7 +397,7 @@ void peers_discard_backlog(struct peers *peers, uint64_t node) {
     struct out_link *link = up_link(peers, node);
     if (link != NULL) {
         peers_log(peers, PEERS_LOG_WARNING,
-                  "node %llu: reconnecting, because delayed messages block an election",
+                  "node %llu: reconnecting, because old messages may delay an election",
                   (unsigned long long)node);
         out_link_reset(link);
     }

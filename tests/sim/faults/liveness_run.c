@@ -113,11 +113,6 @@ static void end_faults(void) {
             hold_entries(node, false);
         }
     }
-    /* A sync that has already begun to stall can last for minutes. */
-    EACH_NODE(id) {
-        uint64_t until_ns = cluster_node(id)->host->disk->stalled_until_ns;
-        run_for_ms(until_ns > kernel_now() ? (until_ns - kernel_now()) / SIM_MS : 0);
-    }
 }
 
 /* Returns the nodes outside the quorum, as a mask. A leader is always among them, and consecutive
@@ -166,6 +161,11 @@ uint64_t liveness_run_random(uint64_t seed) {
     end_faults();
     counters_await_progress();
     uint64_t n_checked = counters_stop();
+    /* A sync that has already begun to stall can last longer than a node may take to stop. */
+    EACH_NODE(id) {
+        uint64_t until_ns = cluster_node(id)->host->disk->stalled_until_ns;
+        run_for_ms(until_ns > kernel_now() ? (until_ns - kernel_now()) / SIM_MS : 0);
+    }
     settle_cluster();
     return n_checked;
 }

@@ -267,6 +267,19 @@ SCENARIO_SEEDS(the_delayed_appends_of_a_deposed_leader_do_not_prevent_an_electio
     EXPECT(cluster_leader(0) != 0);
 }
 
+SCENARIO_SEEDS(a_leader_keeps_its_links_to_followers_that_were_merely_paused, 3) {
+    start((struct cluster_options){.n_nodes = 3, .heartbeat_ms = 100});
+    struct node *old = leader_of(0);
+    struct node *first = other_node(old->id, 0);
+    struct node *second = other_node(old->id, first->id);
+    uint64_t epoch = peers_epoch(old->server->peers, first->id);
+    process_pause(first->process, (1 + scenario_seed()) * SIM_S);
+    process_pause(second->process, (1 + scenario_seed()) * SIM_S);
+    UNTIL(group_role(group_of(old, 0)) != GROUP_LEADER);
+    run_for_ms(8000);
+    EXPECT(cluster_leader(0) != 0 && peers_epoch(old->server->peers, first->id) == epoch);
+}
+
 SCENARIO_SEEDS(the_third_node_leads_while_a_link_is_cut, 3) {
     start(three);
     unsigned third = scenario_seed(), a = third % 3 + 1, b = a % 3 + 1;

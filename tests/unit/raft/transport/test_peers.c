@@ -208,6 +208,22 @@ TEST_WITH(largest_attachment, setup_test, teardown_test) {
 
 /* ---- close ---- */
 
+TEST_WITH(discarded_backlog_never_arrives, setup_test, teardown_test) {
+    open_pair();
+    uint64_t epoch = peers_epoch(nodes[0].peers, 2);
+    struct payload *payload = random_payload(4 << 20, 1);
+    assert_true(send_payload(&nodes[0], 2, PEER_PRIORITY_NORMAL, 'a', payload));
+    payload_unref(payload);
+    peers_flush(nodes[0].peers);
+    peers_discard_backlog(nodes[0].peers, 2);
+    assert_false(peers_is_up(nodes[0].peers, 2));
+    peers_discard_backlog(nodes[0].peers, 2); /* Another shard may report the same link. */
+    RUN_UNTIL(peers_epoch(nodes[0].peers, 2) > epoch);
+    assert_true(send_text(&nodes[0], 2, PEER_PRIORITY_NORMAL, 'b', "hello"));
+    RUN_UNTIL(nodes[1].n_messages == 1);
+    assert_int_equal(nodes[1].n_bytes, 5);
+}
+
 TEST_WITH(close_with_things_in_flight, setup_test, teardown_test) {
     open_pair();
     struct payload *payload = random_payload(4 << 20, 5);
@@ -429,6 +445,7 @@ int main(void) {
         OVER_TLS(test_urgent_overtakes_bulk),
         OVER_TLS(test_many_small_messages_in_order),
         OVER_TLS(test_largest_attachment),
+        OVER_TLS(test_discarded_backlog_never_arrives),
         OVER_TLS(test_close_with_things_in_flight),
         OVER_TLS(test_close_from_within_a_callback),
         OVER_TLS(test_close_while_dialing),
