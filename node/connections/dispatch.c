@@ -256,7 +256,7 @@ static bool session_may_dispatch(const struct session *session) {
                          ? transaction_flags(&session->transaction, session->pending.leaf_verb)
                          : 0;
     if (session->ops.blocked || session->ops.deferred > 0 || session->replies.rendering != NULL ||
-        !reply_memory_has_room(session, 0)) {
+        session->ops.order.is_repeating || !reply_memory_has_room(session, 0)) {
         return false;
     }
     if (session->ops.reads + session->ops.writes >= limits->max_pipeline ||

@@ -32,7 +32,6 @@ enum op_state {
     OP_PROPOSED,  /* write: in a log entry of this leader, or a script that it has accepted */
     OP_FORWARDED, /* sent to the leader or, for a session or eventual read, to a replica */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
-    OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
     OP_POSTPONED, /* waits in its project's queue for a later resend */
     OP_MOVING,    /* waits for the child of a split; see router_moves.c */
     OP_FINISHED   /* has its result, and waits for router_deliver_results() */
@@ -47,18 +46,17 @@ enum op_state {
 static inline bool op_move_is_legal(enum op_state from, enum op_state to) {
     /* clang-format off */
     static const char *const moves[] = {
-        /*                NE QU PA BA PR FO RE AN PO MO FI */
-        [OP_NEW]       = ".  x  x  x  x  x  x  .  x  x  x", /* no list */
-        [OP_QUEUED]    = ".  .  x  x  x  x  x  .  x  .  x", /* project_queue.ops */
-        [OP_PARKED]    = ".  .  x  x  x  x  x  .  x  x  x", /* route.parked, router_hold.ops */
-        [OP_BATCHED]   = ".  .  x  .  x  .  .  .  .  .  .", /* route.inflight */
-        [OP_PROPOSED]  = ".  .  x  .  .  .  .  .  x  x  x", /* route.inflight */
-        [OP_FORWARDED] = ".  .  x  .  .  .  x  x  x  x  x", /* route.inflight, remote_reads.sent */
-        [OP_READING]   = ".  .  x  .  .  x  .  .  x  x  x", /* see above */
-        [OP_ANSWERED]  = ".  .  .  .  .  .  x  .  .  x  x", /* remote_reads.sent */
-        [OP_POSTPONED] = ".  x  .  .  .  .  .  .  x  x  x", /* project_queue.ops */
-        [OP_MOVING]    = "x  .  .  .  .  .  .  .  .  x  x", /* router.gate */
-        [OP_FINISHED]  = ".  .  .  .  .  .  .  .  .  .  .", /* router.finished */
+        /*                NE QU PA BA PR FO RE PO MO FI */
+        [OP_NEW]       = ".  x  x  x  x  x  x  x  x  x", /* no list */
+        [OP_QUEUED]    = ".  .  x  x  x  x  x  x  .  x", /* project_queue.ops */
+        [OP_PARKED]    = ".  .  x  x  x  x  x  x  x  x", /* route.parked, router_hold.ops */
+        [OP_BATCHED]   = ".  .  x  .  x  .  .  .  .  .", /* route.inflight */
+        [OP_PROPOSED]  = ".  .  x  .  .  .  .  x  x  x", /* route.inflight */
+        [OP_FORWARDED] = ".  .  x  .  .  .  x  x  x  x", /* route.inflight, remote_reads.sent */
+        [OP_READING]   = ".  .  x  .  .  x  .  x  x  x", /* see above */
+        [OP_POSTPONED] = ".  x  .  .  .  .  .  x  x  x", /* project_queue.ops */
+        [OP_MOVING]    = "x  .  .  .  .  .  .  .  x  x", /* router.gate */
+        [OP_FINISHED]  = ".  .  .  .  .  .  .  .  .  .", /* router.finished */
     };
     /* clang-format on */
     return moves[from][3 * to] == 'x';
@@ -170,7 +168,7 @@ struct op {
     /* Private to the router. */
     struct op_submission submission;
     struct op_routing routing;
-    struct result result;      /* valid in OP_ANSWERED and OP_FINISHED */
+    struct result result;      /* valid in OP_FINISHED */
     struct read_arrival audit; /* OP_READING at the leader, in a checked build */
 };
 
@@ -195,8 +193,6 @@ static inline bool op_may_enter(const struct op *op, enum op_state state) {
         return op->is_write;
     case OP_READING:
         return !op->is_write;
-    case OP_ANSWERED:
-        return op_is_replica_read(op);
     default:
         return true;
     }

@@ -186,17 +186,13 @@ static unsigned check_leader_reads(const struct route *route, const struct list_
 }
 
 static unsigned check_local_reads(const struct route *route) {
-    unsigned n_answered = 0;
     LIST_EACH(const struct op, op, &route->local.reads, link) {
         ASSERT(op->routing.state == OP_READING && op_is_replica_read(op));
     }
     LIST_EACH(const struct op, op, &route->remote_reads.sent, link) {
-        ASSERT((op->routing.state == OP_FORWARDED || op->routing.state == OP_ANSWERED) &&
-               op_is_replica_read(op));
+        ASSERT(op->routing.state == OP_FORWARDED && op_is_replica_read(op));
         ASSERT(route->location.is_remote && route->remote_reads.source != 0);
-        n_answered += op->routing.state == OP_ANSWERED;
     }
-    ASSERT(route->remote_reads.n_answered == n_answered);
     return count_ops(route, &route->local.reads) + count_ops(route, &route->remote_reads.sent);
 }
 

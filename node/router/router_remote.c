@@ -1,9 +1,9 @@
 /* Sends the session and eventual reads of a remote shard to the nearest replica, which runs them in
  * order like its own.
  *
- * Three rules keep a client's reads monotonic when replies are lost. A reply waits for the earlier
- * ones. If one read is resent, all are. A different replica must first reach the highest index that
- * any reply has shown. */
+ * If one read is resent, all unanswered ones are. A different replica must first reach the highest
+ * index that any reply has shown. node/sessions/read_order.c handles replies that overtake a lost
+ * one. */
 #include "node/router/router_internal.h"
 #include "node/router/router_local_internal.h"
 #include "node/router/router_remote_internal.h"
@@ -27,14 +27,10 @@ uint64_t router_nearest_replica(const struct router *router, unsigned shard, uns
 void remote_requeue_reads(struct route *route) {
     struct route_remote_reads *reads = &route->remote_reads;
     for (struct list_node *at = reads->sent.next; at != &reads->sent; at = at->next) {
-        if (op_of(at)->routing.state == OP_ANSWERED) {
-            result_free(&op_of(at)->result);
-        }
         op_set_state(op_of(at), OP_READING);
     }
     list_splice_tail(&reads->sent, &route->local.reads);
     list_splice_tail(&route->local.reads, &reads->sent);
-    reads->n_answered = 0;
     reads->source = 0;
     route->local.floor =
         route->local.seen_index > route->local.floor ? route->local.seen_index : route->local.floor;
@@ -116,28 +112,6 @@ void remote_tick(struct route *route, uint64_t now_ms) {
 
 /* --- replies ---------------------------------------------------------------------------------- */
 
-static bool is_in_order_with(const struct op *op, uint64_t client) {
-    return op->level == READ_SESSION && op->client == client;
-}
-
-/* Finishes the client's reads up to its first one without an answer. */
-static void finish_answered(struct route *route, uint64_t client) {
-    struct route_remote_reads *reads = &route->remote_reads;
-    for (struct list_node *at = reads->sent.next; at != &reads->sent && reads->n_answered > 0;) {
-        struct op *op = op_of(at);
-        at = at->next;
-        if (!is_in_order_with(op, client)) {
-            continue;
-        }
-        if (op->routing.state != OP_ANSWERED) {
-            return;
-        }
-        struct result result = op->result;
-        reads->n_answered--;
-        local_finish(route, op, op->run.seen_index, &result);
-    }
-}
-
 /* Retries at the leader if the nearest replica is too stale. The round trip counts towards the
  * age. */
 static void answer_eventual(struct route *route, struct op *op, struct forward_reply *reply,
@@ -164,11 +138,6 @@ void remote_on_reply(struct route *route, struct op *op, struct forward_reply *r
     } else if (is_stale) {
         try_another_replica(route, router_now(route->router));
     } else {
-        op_set_state(op, OP_ANSWERED);
-        op->run.seen_index = reply->index;
-        op->result = reply->result;
-        reply->result = (struct result){0};
-        route->remote_reads.n_answered++;
-        finish_answered(route, op->client);
+        local_finish(route, op, reply->index, &reply->result);
     }
 }

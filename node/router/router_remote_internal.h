@@ -9,7 +9,6 @@ struct route;
 /* Reads that this gateway has sent to a remote replica. */
 struct route_remote_reads {
     struct list_node sent; /* in order of arrival */
-    unsigned n_answered;   /* how many of them are OP_ANSWERED */
     uint64_t source;       /* the node that they were sent to */
     uint64_t attempts;     /* gives each attempt a unique number */
     unsigned skip;         /* see router_nearest_replica() */

@@ -14,6 +14,17 @@ struct session_consistency {
     bool is_resumed; /* the client may have seen any shard on an earlier connection */
 };
 
+/* See read_order.c. All fields are zero while the session has no read in flight. */
+struct read_order {
+    /* These describe the latest read that has finished. */
+    unsigned hash_slot;
+    unsigned shard;
+    uint64_t index;
+
+    unsigned n_held;
+    bool is_repeating; /* No command starts, because its read would soon be outdated too. */
+};
+
 struct session_ops {
     unsigned reads;
     unsigned writes;
@@ -26,4 +37,5 @@ struct session_ops {
     unsigned deferred;                /* reads that have to run again; see reply_memory.h */
     struct reply_slot *rerun;         /* the deferred read that is running */
     struct reply_slot *waiting_write; /* see reply_memory_admit_write() */
+    struct read_order order;
 };

@@ -88,7 +88,7 @@ void session_end_step(struct session *session, struct buffer *reply) {
 
 bool session_has_to_send_again(const struct session *session) {
     return session->ops.again != NULL || session_may_rerun(session) ||
-           session_may_resume_write(session);
+           session_may_resume_write(session) || read_order_must_repeat(session);
 }
 
 void session_send_again(struct session *session) {
@@ -100,5 +100,7 @@ void session_send_again(struct session *session) {
         session_rerun(session);
     } else if (session_may_resume_write(session)) {
         session_resume_write(session);
+    } else if (read_order_must_repeat(session)) {
+        read_order_repeat(session);
     }
 }

@@ -35,6 +35,13 @@ static void end_wait(struct reply_slot *slot) {
 
 /* ---- deferred reads ---- */
 
+static void mark_deferred(struct reply_slot *slot, size_t size) {
+    slot->session->ops.deferred += !slot->is_deferred;
+    slot->is_deferred = true;
+    slot->deferred_size = size;
+    begin_wait(slot);
+}
+
 /* A deferred read still counts as in flight, so later writes wait for it. The session's other reads
  * run again after it, or they could see an older state than it does. */
 static void slot_defer(struct reply_slot *slot, size_t size) {
@@ -45,12 +52,15 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
                                session_project(session), NULL);
         LIST_EACH(struct reply_slot, other, &session->replies.slots, link) {
             other->op.run.is_withdrawn = !other->op.is_write;
+            if (other->is_held) {
+                struct result result = read_order_take_result(other);
+                mark_deferred(other, result.data.size);
+                result_free(&result);
+            }
         }
+        session_count_replies(session);
     }
-    session->ops.deferred += !slot->is_deferred;
-    slot->is_deferred = true;
-    slot->deferred_size = size;
-    begin_wait(slot);
+    mark_deferred(slot, size);
     session_notify(session);
 }
 
@@ -76,13 +86,19 @@ static bool may_keep_result(const struct reply_slot *slot, size_t size) {
 
 void session_op_done(struct op *op, struct result *result) {
     struct reply_slot *slot = op->data;
-    if (op->is_write || slot->session == NULL || may_keep_result(slot, result->data.size)) {
+    struct session *session = slot->session;
+    if (op->is_write || session == NULL) {
         slot_finish(slot, result);
+        return;
+    }
+    if (may_keep_result(slot, result->data.size)) {
+        read_order_finish(slot, result);
     } else if (op->command.size > 0) {
         slot_defer(slot, result->data.size);
     } else {
         slot_refuse_busy(slot); /* The state machine has kept the command of a late read. */
     }
+    read_order_release(session);
 }
 
 static bool slot_must_wait(const struct op *op) {
@@ -90,8 +106,7 @@ static bool slot_must_wait(const struct op *op) {
     return slot->session != NULL && reply_memory_holds_writes(slot->session);
 }
 
-/* Makes the operation see everything that its session has seen, and hands it to the node. */
-static void slot_route(struct reply_slot *slot) {
+void slot_route(struct reply_slot *slot) {
     slot->op.must_wait = slot_must_wait;
     slot->op.may_use_reserve = slot->op.is_write && meter_redelivers(slot->session->usage.meter);
     slot->op.min_index = session_seen_index(slot->session, slot->op.shard);
@@ -121,6 +136,7 @@ void session_rerun(struct session *session) {
     } else {
         op_reset(&slot->op);
         slot->op.after_writes = false; /* They have finished by now. */
+        slot->has_run_after_earlier = true;
         session->ops.rerun = slot;
         slot_route(slot);
     }
@@ -225,6 +241,7 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot_attach_meter(slot, slot->op.is_write);
     call_encode(call, &slot->op, &complete, submission);
     slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
+    slot->hash_slot = (uint16_t)session->access.slot;
     slot->op.after_writes = !slot->op.is_write && session->ops.writes > 0;
     slot->op.level = submission->level;
     slot->op.max_stale_ms = session->consistency.max_stale_ms;
@@ -258,6 +275,11 @@ void session_abandon_operations(struct session *session) {
         } else if (slot == session->ops.again || slot == session->ops.suspended) {
             meter_release(&slot->meter);
             slot_free(slot, 0);
+        } else if (slot->is_held) {
+            struct result result = read_order_take_result(slot);
+            slot_abandon(slot);
+            slot_finish(slot, &result);
+            result_free(&result);
         } else {
             slot_abandon(slot);
             if (slot == session->ops.waiting_write ||

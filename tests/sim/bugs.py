@@ -626,10 +626,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "bool is_kept =",
         "    bool is_kept = is_awaited &&\n"),
     "far-read-overtakes": (
-        "a far node answers a session's read while the one before it may be sent again",
-        "scenario/not_overtaken", "node/router/router_remote.c",
-        "        if (op->routing.state != OP_ANSWERED) {\n            return;\n",
-        "        if (op->routing.state != OP_ANSWERED) {\n            continue;\n"),
+        "a read finishes while the one before it may be sent again",
+        "scenario/session_read_is_not_overtaken", "node/sessions/read_order.c",
+        "            return !earlier->op.is_write;\n", "            return false;\n"),
+    "outdated-read-is-kept": (
+        "a pipelined read keeps a result that is older than that of the read before it",
+        "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/read_order.c",
+        "slot->op.run.seen_index < order->index", "slot->op.run.seen_index == 0"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
         "scenario/counts_as_age", "node/router/router_remote.c",

@@ -16,10 +16,13 @@ struct reply_slot {
     struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
-    bool done;           /* the reply is known */
-    bool is_deferred;    /* a read that has to run again */
-    bool is_silent;      /* see session.replies.is_silent */
-    bool returns_values; /* counted in session->reply_memory.n_writes */
+    bool done;                  /* the reply is known */
+    bool is_deferred;           /* a read that has to run again */
+    bool is_held;               /* `result` waits for earlier reads; see read_order.c */
+    bool has_run_after_earlier; /* The read was repeated when all earlier ones had finished. */
+    bool is_silent;             /* see session.replies.is_silent */
+    bool returns_values;        /* counted in session->reply_memory.n_writes */
+    uint16_t hash_slot;         /* of the project */
     int version;
     uint32_t waiting_since_ms; /* for the memory of its reply; wraps around */
     size_t deferred_size;      /* of its discarded result */
@@ -91,7 +94,19 @@ void slot_count_request(struct reply_slot *slot, unsigned result, uint64_t took_
                         struct lookups lookups);
 void slot_finish(struct reply_slot *slot, struct result *result);
 
+/* read_order.c */
+/* Finishes a read, or takes its result and holds it. Call read_order_release() afterwards. */
+void read_order_finish(struct reply_slot *slot, struct result *result);
+/* Finishes the held reads whose turn has come. */
+void read_order_release(struct session *session);
+/* Ends the hold. The caller owns the result. */
+struct result read_order_take_result(struct reply_slot *slot);
+bool read_order_must_repeat(const struct session *session);
+void read_order_repeat(struct session *session);
+
 /* submit.c */
+/* Makes the operation see everything that its session has seen, and hands it to the node. */
+void slot_route(struct reply_slot *slot);
 void slot_attach_meter(struct reply_slot *slot, bool is_write);
 void session_op_done(struct op *op, struct result *result);
 /* A client that is not reading does not compete for memory. */

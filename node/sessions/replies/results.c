@@ -266,6 +266,9 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
     session->ops.bytes -= slot->op_bytes;
     if (!op->is_write) {
         session_adapt_window(session, slot->result.data.size);
+        if (session->ops.reads == 0) {
+            session->ops.order = (struct read_order){0};
+        }
     }
     if (result_is_error(&slot->result)) {
         session->host->stats.errors++;

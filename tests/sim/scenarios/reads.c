@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/router/forward.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
@@ -188,6 +189,46 @@ SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
         seen = next;
     }
     EXPECT(seen > READS / 2);
+}
+
+static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_REPLY;
+}
+
+/* In one seed, the connection is closed while the later results are held. */
+SCENARIO_SEEDS(a_linearizable_read_is_not_overtaken_when_its_reply_is_lost, 3) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5});
+    struct node *leader = leader_of(0);
+    struct conn *reader = conn_open(other_node(leader->id, 0)->id);
+    char id[32];
+    conn_send(reader, "CLIENT ID");
+    snprintf(id, sizeof id, "%s", conn_next_reply(reader));
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    for (unsigned i = 0; i < 8; i++) {
+        EXPECT_OF("1", reader, "GET a"); /* This allows the connection several reads in flight. */
+    }
+    lose_messages(is_reply);
+    conn_send(reader, "GET a");
+    run_for_ms(50);
+    lose_messages(NULL);
+    conn_send(reader, "GET a");
+    conn_send(reader, "GET a");
+    conn_send(reader, "SET a 3");
+    run_for_ms(50);
+    if (scenario_seed() == 3) {
+        EXPECT_ANSWER("1", other_node(leader->id, 0)->id, "CLIENT KILL ID %s", id);
+        run_for_ms(3000);
+        EXPECT_ANSWER("1", leader->id, "GET a");
+        return;
+    }
+    EXPECT_ANSWER("OK", leader->id, "SET a 2");
+    for (unsigned i = 0; i < 3; i++) {
+        EXPECT_NEXT("2", reader);
+    }
+    EXPECT_NEXT("OK", reader);
+    EXPECT_OF("3", reader, "GET a");
 }
 
 /* --- stalled state machines ------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* Pipelines of writes, scripts and session reads on two counters that only grow. The clients wait
+/* Pipelines of writes, scripts and reads on two counters that only grow. The clients wait
  * for late replies instead of reconnecting, and use no ONCE, so the router alone has to keep their
  * requests in order and execute each at most once. */
 #include <stdio.h>
@@ -14,7 +14,7 @@ struct pipeliner {
     unsigned n_setup; /* commands of the current pipeline that precede its requests */
     unsigned keys[DEPTH_MAX];
     uint64_t seen[KEYS]; /* the highest values in this connection's replies */
-    bool has_session;
+    bool has_consistency;
 };
 
 /* The highest values that writes have returned, and a bit for each of the values below them. */
@@ -31,15 +31,16 @@ static void pipeliner_init(struct worker *worker, unsigned number) {
 static void pipeliner_act(struct worker *worker) {
     struct pipeliner *pipeliner = (struct pipeliner *)worker;
     bool uses_scripts = kernel_random(2) == 0;
-    pipeliner->n_setup = pipeliner->reads && !pipeliner->has_session;
+    pipeliner->n_setup = pipeliner->reads && !pipeliner->has_consistency;
     if (pipeliner->n_setup > 0) {
-        worker_send(worker, "CONSISTENCY SESSION");
-        pipeliner->has_session = true;
+        worker_send(worker, "CONSISTENCY %s", kernel_random(2) == 0 ? "LINEARIZABLE" : "SESSION");
+        pipeliner->has_consistency = true;
     }
     for (unsigned i = 0, n = 1 + (unsigned)kernel_random(DEPTH_MAX); i < n; i++) {
         unsigned key = pipeliner->keys[i] = (unsigned)kernel_random(KEYS);
         if (pipeliner->reads) {
-            worker_send(worker, "GET k%u", key);
+            bool is_script = uses_scripts && kernel_random(4) == 0;
+            worker_send(worker, is_script ? "EVAL_RO tell 1 k%u" : "GET k%u", key);
         } else if (!uses_scripts) {
             worker_send(worker, "INCR k%u", key);
         } else if (kernel_random(2) == 0) {
@@ -86,7 +87,7 @@ static void pipeliner_reply(struct worker *worker, unsigned at, const struct rep
 
 static void pipeliner_down(struct worker *worker) {
     struct pipeliner *pipeliner = (struct pipeliner *)worker;
-    pipeliner->has_session = false;
+    pipeliner->has_consistency = false;
     pipeliner->seen[0] = pipeliner->seen[1] = 0;
 }
 
