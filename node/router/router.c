@@ -393,11 +393,13 @@ void router_resubmit(struct router *router, struct op *op) {
     route_op(router, op, router_now(router));
 }
 
-/* Every node has shard 0. Once any shard has a level, all leaders understand its operations. */
-static unsigned known_level(const struct router *router, unsigned shard) {
-    unsigned first = router->routes[0].shard->state.level;
-    unsigned own = router->routes[shard].shard->state.level;
-    return own > first ? own : first;
+/* Once any shard has a level, all leaders understand its operations. A replica that is being
+ * rebuilt has no level, so the router remembers the highest one. */
+static unsigned known_level(struct router *router) {
+    for (unsigned i = 0; i < router->options.n_shards; i++) {
+        router_note_level(router, i);
+    }
+    return router->highest_level;
 }
 
 void router_submit(struct router *router, struct op *op) {
@@ -412,7 +414,7 @@ void router_submit(struct router *router, struct op *op) {
     if (admission_check_operation(buffer_slice(&op->command), op->is_write, &command, &error) !=
             ERROR_NONE ||
         (command.is_long &&
-         admission_check_length(&command, known_level(router, op->shard), &error) != ERROR_NONE)) {
+         admission_check_length(&command, known_level(router), &error) != ERROR_NONE)) {
         struct result result = {0};
         result_set_error(&result, error.code, "%s", error.message);
         keep_result(router, op, &result);

@@ -44,7 +44,8 @@ struct router {
     struct list_node ops;               /* all unfinished operations of local clients */
     struct list_node forwarded;         /* the unfinished reads of other gateways */
     uint64_t arrivals;
-    uint64_t sampled_ms; /* when timeouts_tick() last visited them */
+    unsigned highest_level; /* the highest feature level that a local replica has had */
+    uint64_t sampled_ms;    /* when timeouts_tick() last visited them */
     uint64_t waited_ms[WAIT_REASONS];
     bool is_closing;            /* router_free() has begun. */
     struct list_node resenders; /* of the queues that are not open */
@@ -114,4 +115,9 @@ static inline bool route_reaches_leader(const struct route *route) {
     uint64_t leader = route_leader(route);
     return leader == options->self ||
            (leader != 0 && options->port.link_epoch(options->port.data, leader) != 0);
+}
+
+static inline void router_note_level(struct router *router, unsigned shard) {
+    unsigned level = router->routes[shard].shard->state.level;
+    router->highest_level = level > router->highest_level ? level : router->highest_level;
 }

@@ -192,6 +192,7 @@ static void on_role(struct route *route, bool lead_was_lost) {
 
 void router_on_shard_event(struct router *router, unsigned shard, const struct shard_event *event) {
     struct route *route = &router->routes[shard];
+    router_note_level(router, shard);
     switch (event->kind) {
     case SHARD_APPLIED:
         on_applied(route, event);
