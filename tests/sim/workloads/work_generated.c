@@ -1,11 +1,14 @@
 /* Clients send the requests of tests/generator/, each in its own project. They have no model of the
  * data: the state machine's own checks and the comparison of the replicas judge the effects. */
+#include "node/server/server_internal.h"
 #include "tests/generator/generator.h"
+#include "tests/sim/cluster.h"
 #include "tests/sim/workloads/worker.h"
 
 struct generating_client {
     struct worker worker;
     struct generator generator;
+    bool may_be_below_level_7; /* when the pipeline was sent */
 };
 
 static void generated_init(struct worker *worker, unsigned number) {
@@ -17,6 +20,9 @@ static void generated_init(struct worker *worker, unsigned number) {
 static void generated_act(struct worker *worker) {
     struct generator *generator = &((struct generating_client *)worker)->generator;
     struct buffer commands = {0};
+    const struct node *node = cluster_node(worker->node);
+    ((struct generating_client *)worker)->may_be_below_level_7 =
+        node->server == NULL || locator_level(node->server->locator) < MACHINE_LEVEL_7;
     generator_next_pipeline(generator, host_wall_ns(host_get(0)) / SIM_MS);
     for (struct slice rest = buffer_slice(&generator->text); rest.size > 0; worker->n_asked++) {
         char *text = slice_dup(slice_cut(&rest, '\n'));
@@ -31,7 +37,11 @@ static void generated_reply(struct worker *worker, unsigned at, const struct rep
     const struct reply_value *first =
         value->kind == LINE_ARRAY && value->integer > 0 ? value + 1 : value;
     bool is_error = first->kind == LINE_ERROR;
-    if (is_error && slice_contains(first->text, "internal error")) {
+    /* Release 6 gives this error to a script whose version checks use up the work limit, and log
+     * entries of its level must keep their results. */
+    bool is_frozen = is_error && ((struct generating_client *)worker)->may_be_below_level_7 &&
+                     slice_contains(first->text, "write set contains a duplicate key");
+    if (is_error && slice_contains(first->text, "internal error") && !is_frozen) {
         worker_fail(worker, "a generated request", first);
     }
     cover_add("generated requests refused at a limit", reply_has_error(value, "TOOBIG"));
