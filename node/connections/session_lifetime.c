@@ -50,6 +50,7 @@ static struct session *allocate(struct session_host *host, void (*wake)(void *da
     session->input.parser = resp_parser_new(&limits);
     session->ops.read_window = SESSION_READ_WINDOW;
     list_init(&session->replies.slots);
+    list_init(&session->ops.order.reads);
     reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;

@@ -117,9 +117,11 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
         router->stats.inflight_bytes -= op->submission.bytes;
     }
     list_remove(&op->submission.link);
-    if (op_is_in_job(op)) {
-        /* A worker may still be reading the command if the operation has timed out, or has received
-         * a late reply to an earlier attempt. */
+    /* A worker may still be reading the command if the operation has timed out, or has received a
+     * late reply to an earlier attempt. In the latter case, the owner may have to repeat it. */
+    if (op->run.seen_index != 0) {
+        router_detach_job(op);
+    } else if (op_is_in_job(op)) {
         job_read_abandon(op->routing.read.job, &op->command);
         op->routing.read.job = NULL;
     }

@@ -14,15 +14,11 @@ struct session_consistency {
     bool is_resumed; /* the client may have seen any shard on an earlier connection */
 };
 
-/* See read_order.c. All fields are zero while the session has no read in flight. */
+/* See read_order.c. */
 struct read_order {
-    /* These describe the latest read that has finished. */
-    unsigned hash_slot;
-    unsigned shard;
-    uint64_t index;
-
-    unsigned n_held;
-    bool is_repeating; /* No command starts, because its read would soon be outdated too. */
+    struct list_node reads; /* the unfinished reads that are ordered, oldest first */
+    bool has_turn;          /* A held read may no longer have an earlier one to wait for. */
+    bool is_repeating;      /* No command starts, because its read would soon be outdated too. */
 };
 
 struct session_ops {

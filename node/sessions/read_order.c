@@ -1,113 +1,124 @@
-/* Keeps a pipeline's reads from going back in time.
+/* Keeps a pipeline's reads of a project from going back in time.
  *
- * The router runs a client's reads in order, but one whose reply was lost runs again, and may then
- * see a newer state than the reads behind it. A result is therefore held until all earlier reads
- * have finished, and its read runs again if one of them has seen a newer state. */
+ * Reads usually run in order, but one whose reply was lost runs again, and may then see a newer
+ * state than the reads behind it. A result is therefore held until the project's earlier reads have
+ * finished, and its read is repeated if one of them has seen a newer state.
+ *
+ * The read window limits the length of the list that this file searches. */
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
 
-/* The operations of a call_step can concern any shard, and eventual reads promise no order. */
-static bool is_ordered(const struct reply_slot *slot) {
-    return slot->is_op && slot->step == NULL && !slot->op.is_write &&
-           slot->op.level != READ_EVENTUAL;
+static struct reply_slot *slot_at(const struct list_node *at) {
+    return LIST_ENTRY(at, struct reply_slot, order.link);
 }
 
-/* A write waits for earlier reads, so the search ends at one. */
-static bool follows_unfinished_read(const struct reply_slot *slot) {
-    const struct list_node *slots = &slot->session->replies.slots;
-    for (const struct list_node *at = slot->link.prev; at != slots; at = at->prev) {
-        const struct reply_slot *earlier = LIST_ENTRY(at, const struct reply_slot, link);
-        if (earlier->op.is_write || (is_ordered(earlier) && !earlier->done)) {
-            return !earlier->op.is_write;
-        }
-    }
-    return false;
-}
-
-/* After a split, the indexes of a project's old and new shard cannot be compared. */
-static bool is_outdated(const struct reply_slot *slot) {
-    const struct read_order *order = &slot->session->ops.order;
-    if (order->index == 0 || slot->has_run_after_earlier) {
-        return false;
-    }
-    return slot->op.shard == order->shard ? slot->op.run.seen_index < order->index
-                                          : slot->hash_slot == order->hash_slot;
-}
-
-static void finish(struct reply_slot *slot, struct result *result) {
-    struct read_order *order = &slot->session->ops.order;
-    order->hash_slot = slot->hash_slot;
-    order->shard = slot->op.shard;
-    order->index = slot->op.run.seen_index;
-    slot_finish(slot, result);
-}
-
-void read_order_finish(struct reply_slot *slot, struct result *result) {
-    struct session *session = slot->session;
-    /* A read that has failed without seeing any state cannot be out of order. */
-    if (!is_ordered(slot) || slot->op.run.seen_index == 0) {
-        slot_finish(slot, result);
-    } else if (!follows_unfinished_read(slot) && !is_outdated(slot)) {
-        finish(slot, result);
-    } else {
-        slot->is_held = true;
-        session->ops.order.n_held++;
-        slot->result = *result;
-        *result = (struct result){.kind = RESULT_OK};
-        slot_count(slot);
-        session_count_replies(session);
-    }
-}
-
-struct result read_order_take_result(struct reply_slot *slot) {
-    struct result result = slot->result;
-    slot->result = (struct result){0};
-    slot->is_held = false;
-    slot->session->ops.order.n_held--;
-    slot_count(slot);
-    return result;
-}
-
-static struct reply_slot *first_unfinished_read(const struct session *session) {
-    LIST_EACH(struct reply_slot, slot, &session->replies.slots, link) {
-        if (is_ordered(slot) && !slot->done) {
-            return slot;
+/* Returns the nearest unfinished read with the same hash slot, or NULL. */
+static struct reply_slot *neighbor(const struct reply_slot *slot, bool is_later) {
+    const struct list_node *at = &slot->order.link;
+    while ((at = is_later ? at->next : at->prev) != &slot->session->ops.order.reads) {
+        if (slot_at(at)->order.hash_slot == slot->order.hash_slot) {
+            return slot_at(at);
         }
     }
     return NULL;
 }
 
-void read_order_release(struct session *session) {
-    struct reply_slot *slot;
-    while (session->ops.order.n_held > 0 && (slot = first_unfinished_read(session))->is_held) {
-        if (is_outdated(slot)) {
-            session_notify(session);
-            return;
-        }
+/* After a split, the indexes of a project's old and new shard cannot be compared. */
+static bool is_outdated(const struct reply_slot *slot) {
+    const struct read_position *least = &slot->order.least;
+    return least->index > 0 && !slot->order.has_run_after_earlier &&
+           (slot->op.shard != least->shard || slot->op.run.seen_index < least->index);
+}
+
+void read_order_add(struct reply_slot *slot) {
+    struct session *session = slot->session;
+    slot->order.hash_slot = (uint16_t)session->access.slot;
+    list_push(&session->ops.order.reads, &slot->order.link);
+}
+
+/* A read that has failed without seeing any state cannot be out of order. */
+bool read_order_hold(struct reply_slot *slot, struct result *result) {
+    if (!slot_is_ordered(slot) || slot->op.run.seen_index == 0) {
+        return false;
+    }
+    bool is_first = neighbor(slot, false) == NULL;
+    if (is_first && !is_outdated(slot)) {
+        return false;
+    }
+    slot->order.is_held = true;
+    slot->result = *result;
+    *result = (struct result){.kind = RESULT_OK};
+    slot_count(slot);
+    session_count_replies(slot->session);
+    if (is_first) {
+        slot->session->ops.order.has_turn = true;
+        session_notify(slot->session);
+    }
+    return true;
+}
+
+void read_order_remove(struct reply_slot *slot) {
+    struct read_order *order = &slot->session->ops.order;
+    struct reply_slot *next = neighbor(slot, true);
+    if (next != NULL) {
+        struct read_position seen = {slot->op.shard, slot->op.run.seen_index};
+        const struct read_position *least = &slot->order.least;
+        bool is_behind = seen.shard == least->shard && seen.index < least->index;
+        next->order.least = seen.index == 0 || is_behind ? *least : seen;
+        order->has_turn |= next->order.is_held;
+    }
+    list_remove(&slot->order.link);
+    order->is_repeating &= !list_empty(&order->reads);
+}
+
+struct result read_order_take_result(struct reply_slot *slot) {
+    struct result result = slot->result;
+    slot->result = (struct result){0};
+    slot->order.is_held = false;
+    slot_count(slot);
+    return result;
+}
+
+void read_order_prepare_repeat(struct reply_slot *slot) {
+    op_reset(&slot->op);
+    if (slot_is_ordered(slot)) {
+        slot->op.shard = slot_map_owner(session_slots(slot->session), slot->order.hash_slot);
+        slot->order.has_run_after_earlier = neighbor(slot, false) == NULL;
+    }
+}
+
+/* Scripts and each consistency level have their own queues, and overtake each other. */
+static bool run_in_order(const struct op *a, const struct op *b) {
+    return a->level == b->level && command_is(buffer_slice(&a->command), COMMAND_EVAL_RO) ==
+                                       command_is(buffer_slice(&b->command), COMMAND_EVAL_RO);
+}
+
+/* The held reads behind an outdated one would be outdated by its new result. */
+static void repeat_from(struct reply_slot *first) {
+    first->session->ops.order.is_repeating = true;
+    for (struct reply_slot *slot = first;
+         slot != NULL && slot->order.is_held && run_in_order(&first->op, &slot->op);
+         slot = neighbor(slot, true)) {
         struct result result = read_order_take_result(slot);
-        finish(slot, &result);
         result_free(&result);
+        read_order_prepare_repeat(slot);
+        slot_route(slot);
     }
+    session_count_replies(first->session);
 }
 
-bool read_order_must_repeat(const struct session *session) {
-    return session->ops.order.n_held > 0 && first_unfinished_read(session)->is_held;
-}
-
-/* The first round repeats all held reads. Reads that run in different places, such as scripts and
- * plain reads, can stay out of order in that way, so later rounds repeat only the first. */
-void read_order_repeat(struct session *session) {
-    struct reply_slot *first = first_unfinished_read(session);
-    bool repeats_all = !session->ops.order.is_repeating;
-    session->ops.order.is_repeating = true;
-    first->has_run_after_earlier = true;
-    LIST_EACH(struct reply_slot, slot, &session->replies.slots, link) {
-        if (slot->is_held && (repeats_all || slot == first)) {
+void read_order_continue(struct session *session) {
+    LIST_EACH_SAFE(struct reply_slot, slot, &session->ops.order.reads, order.link) {
+        if (!slot->order.is_held || neighbor(slot, false) != NULL) {
+            continue;
+        }
+        if (is_outdated(slot)) {
+            repeat_from(slot);
+        } else {
             struct result result = read_order_take_result(slot);
+            slot_finish(slot, &result);
             result_free(&result);
-            op_reset(&slot->op);
-            slot_route(slot);
         }
     }
-    session_count_replies(session);
+    session->ops.order.has_turn = false;
 }

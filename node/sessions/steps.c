@@ -88,10 +88,13 @@ void session_end_step(struct session *session, struct buffer *reply) {
 
 bool session_has_to_send_again(const struct session *session) {
     return session->ops.again != NULL || session_may_rerun(session) ||
-           session_may_resume_write(session) || read_order_must_repeat(session);
+           session_may_resume_write(session) || session->ops.order.has_turn;
 }
 
 void session_send_again(struct session *session) {
+    if (session->ops.order.has_turn) {
+        read_order_continue(session);
+    }
     if (session->ops.again != NULL) {
         struct reply_slot *slot = session->ops.again;
         session->ops.again = NULL;
@@ -100,7 +103,5 @@ void session_send_again(struct session *session) {
         session_rerun(session);
     } else if (session_may_resume_write(session)) {
         session_resume_write(session);
-    } else if (read_order_must_repeat(session)) {
-        read_order_repeat(session);
     }
 }

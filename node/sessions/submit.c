@@ -52,7 +52,7 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
                                session_project(session), NULL);
         LIST_EACH(struct reply_slot, other, &session->replies.slots, link) {
             other->op.run.is_withdrawn = !other->op.is_write;
-            if (other->is_held) {
+            if (other->order.is_held) {
                 struct result result = read_order_take_result(other);
                 mark_deferred(other, result.data.size);
                 result_free(&result);
@@ -86,19 +86,15 @@ static bool may_keep_result(const struct reply_slot *slot, size_t size) {
 
 void session_op_done(struct op *op, struct result *result) {
     struct reply_slot *slot = op->data;
-    struct session *session = slot->session;
-    if (op->is_write || session == NULL) {
-        slot_finish(slot, result);
-        return;
-    }
-    if (may_keep_result(slot, result->data.size)) {
-        read_order_finish(slot, result);
+    if (op->is_write || slot->session == NULL || may_keep_result(slot, result->data.size)) {
+        if (slot->session == NULL || !read_order_hold(slot, result)) {
+            slot_finish(slot, result);
+        }
     } else if (op->command.size > 0) {
         slot_defer(slot, result->data.size);
     } else {
         slot_refuse_busy(slot); /* The state machine has kept the command of a late read. */
     }
-    read_order_release(session);
 }
 
 static bool slot_must_wait(const struct op *op) {
@@ -134,9 +130,8 @@ void session_rerun(struct session *session) {
     if (reservation == RESERVATION_EXPIRED) {
         slot_refuse_busy(slot);
     } else {
-        op_reset(&slot->op);
+        read_order_prepare_repeat(slot);
         slot->op.after_writes = false; /* They have finished by now. */
-        slot->has_run_after_earlier = true;
         session->ops.rerun = slot;
         slot_route(slot);
     }
@@ -241,7 +236,6 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot_attach_meter(slot, slot->op.is_write);
     call_encode(call, &slot->op, &complete, submission);
     slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
-    slot->hash_slot = (uint16_t)session->access.slot;
     slot->op.after_writes = !slot->op.is_write && session->ops.writes > 0;
     slot->op.level = submission->level;
     slot->op.max_stale_ms = session->consistency.max_stale_ms;
@@ -253,6 +247,9 @@ void call_submit_as(struct call *call, struct submission *submission) {
         count_wait(slot, WAIT_PIPELINE, (uint32_t)((session->run_us - slot->started_us) / 1000));
     }
 
+    if (!slot->op.is_write && slot->op.level != READ_EVENTUAL) {
+        read_order_add(slot);
+    }
     slot_charge(slot);
     slot_admit(slot, slot->op.is_write && returns_values(submission));
 }
@@ -275,7 +272,7 @@ void session_abandon_operations(struct session *session) {
         } else if (slot == session->ops.again || slot == session->ops.suspended) {
             meter_release(&slot->meter);
             slot_free(slot, 0);
-        } else if (slot->is_held) {
+        } else if (slot->order.is_held) {
             struct result result = read_order_take_result(slot);
             slot_abandon(slot);
             slot_finish(slot, &result);

@@ -9,6 +9,20 @@
 #include "node/sessions/state/session.h"
 #include "node/sessions/verb.h"
 
+struct read_position {
+    unsigned shard;
+    uint64_t index; /* 0: none */
+};
+
+/* See read_order.c. */
+struct ordered_read {
+    struct list_node link;      /* in session->ops.order.reads; zero for other slots */
+    struct read_position least; /* what the earlier reads of its project have seen */
+    uint16_t hash_slot;
+    bool is_held;               /* Its slot has a result that waits for earlier reads. */
+    bool has_run_after_earlier; /* It was repeated when all of them had finished. */
+};
+
 /* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that
  * follow an operation. It outlives its session if the operation is still in flight. */
 struct reply_slot {
@@ -16,13 +30,10 @@ struct reply_slot {
     struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
-    bool done;                  /* the reply is known */
-    bool is_deferred;           /* a read that has to run again */
-    bool is_held;               /* `result` waits for earlier reads; see read_order.c */
-    bool has_run_after_earlier; /* The read was repeated when all earlier ones had finished. */
-    bool is_silent;             /* see session.replies.is_silent */
-    bool returns_values;        /* counted in session->reply_memory.n_writes */
-    uint16_t hash_slot;         /* of the project */
+    bool done;           /* the reply is known */
+    bool is_deferred;    /* a read that has to run again */
+    bool is_silent;      /* see session.replies.is_silent */
+    bool returns_values; /* counted in session->reply_memory.n_writes */
     int version;
     uint32_t waiting_since_ms; /* for the memory of its reply; wraps around */
     size_t deferred_size;      /* of its discarded result */
@@ -46,6 +57,7 @@ struct reply_slot {
     unsigned verb;       /* its number in host->requests */
     uint64_t started_us; /* when the command was received */
     struct reply_slot *next_spare;
+    struct ordered_read order;
     struct op op;
     /* See sent_command_copy(). `sent` is the last field, because a reused slot keeps it. */
     const struct verb *sent_verb;
@@ -60,6 +72,10 @@ static inline void slot_count_usage(const struct reply_slot *slot, size_t reply_
     meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
     meter->counts[USAGE_BYTES_SENT] += reply_bytes;
     meter->references--;
+}
+
+static inline bool slot_is_ordered(const struct reply_slot *slot) {
+    return slot->order.link.next != NULL;
 }
 
 static inline unsigned op_runs_script(const struct op *op) {
@@ -95,14 +111,17 @@ void slot_count_request(struct reply_slot *slot, unsigned result, uint64_t took_
 void slot_finish(struct reply_slot *slot, struct result *result);
 
 /* read_order.c */
-/* Finishes a read, or takes its result and holds it. Call read_order_release() afterwards. */
-void read_order_finish(struct reply_slot *slot, struct result *result);
-/* Finishes the held reads whose turn has come. */
-void read_order_release(struct session *session);
+void read_order_add(struct reply_slot *slot);
+/* Takes the result and returns true if the read must not finish yet. */
+bool read_order_hold(struct reply_slot *slot, struct result *result);
+/* Call this when an ordered read finishes. */
+void read_order_remove(struct reply_slot *slot);
 /* Ends the hold. The caller owns the result. */
 struct result read_order_take_result(struct reply_slot *slot);
-bool read_order_must_repeat(const struct session *session);
-void read_order_repeat(struct session *session);
+/* Prepares any read for another slot_route(). */
+void read_order_prepare_repeat(struct reply_slot *slot);
+/* Finishes or repeats the held reads whose turn has come. */
+void read_order_continue(struct session *session);
 
 /* submit.c */
 /* Makes the operation see everything that its session has seen, and hands it to the node. */

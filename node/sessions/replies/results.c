@@ -266,8 +266,8 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
     session->ops.bytes -= slot->op_bytes;
     if (!op->is_write) {
         session_adapt_window(session, slot->result.data.size);
-        if (session->ops.reads == 0) {
-            session->ops.order = (struct read_order){0};
+        if (slot_is_ordered(slot)) {
+            read_order_remove(slot);
         }
     }
     if (result_is_error(&slot->result)) {

@@ -200,11 +200,15 @@ static bool is_reply(unsigned from, unsigned to, const struct peer_message *mess
 /* In one seed, the connection is closed while the later results are held. */
 SCENARIO_SEEDS(a_linearizable_read_is_not_overtaken_when_its_reply_is_lost, 3) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 5});
+    settle_levels();
     struct node *leader = leader_of(0);
     struct conn *reader = conn_open(other_node(leader->id, 0)->id);
     char id[32];
     conn_send(reader, "CLIENT ID");
     snprintf(id, sizeof id, "%s", conn_next_reply(reader));
+    EXPECT_OF("OK", reader, "AUTH other x");
+    EXPECT_OF("OK", reader, "SET a 9");
+    EXPECT_OF("OK", reader, "AUTH default x");
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     for (unsigned i = 0; i < 8; i++) {
         EXPECT_OF("1", reader, "GET a"); /* This allows the connection several reads in flight. */
@@ -213,7 +217,10 @@ SCENARIO_SEEDS(a_linearizable_read_is_not_overtaken_when_its_reply_is_lost, 3) {
     conn_send(reader, "GET a");
     run_for_ms(50);
     lose_messages(NULL);
+    conn_send(reader, "PROJECT USE other");
     conn_send(reader, "GET a");
+    conn_send(reader, "PROJECT USE default");
+    conn_send(reader, scenario_seed() == 2 ? "EVAL_RO tell 1 a" : "GET a");
     conn_send(reader, "GET a");
     conn_send(reader, "SET a 3");
     run_for_ms(50);
@@ -224,10 +231,10 @@ SCENARIO_SEEDS(a_linearizable_read_is_not_overtaken_when_its_reply_is_lost, 3) {
         return;
     }
     EXPECT_ANSWER("OK", leader->id, "SET a 2");
-    for (unsigned i = 0; i < 3; i++) {
-        EXPECT_NEXT("2", reader);
+    static const char *const answers[] = {"2", "OK", "9", "OK", "2", "2", "OK"};
+    for (unsigned i = 0; i < sizeof answers / sizeof answers[0]; i++) {
+        EXPECT_NEXT(answers[i], reader);
     }
-    EXPECT_NEXT("OK", reader);
     EXPECT_OF("3", reader, "GET a");
 }
 
