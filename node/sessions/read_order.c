@@ -36,9 +36,15 @@ void read_order_add(struct reply_slot *slot) {
     list_push(&session->ops.order.reads, &slot->order.link);
 }
 
-/* A read that has failed without seeing any state cannot be out of order. */
+static bool is_script(const struct op *op) {
+    return command_is(buffer_slice(&op->command), COMMAND_EVAL_RO);
+}
+
+/* A read that has failed without seeing any state cannot be out of order, and a script that was
+ * refused or stopped must not run again. */
 bool read_order_hold(struct reply_slot *slot, struct result *result) {
-    if (!slot_is_ordered(slot) || slot->op.run.seen_index == 0) {
+    if (!slot_is_ordered(slot) || slot->op.run.seen_index == 0 ||
+        (result->kind == RESULT_ERROR && is_script(&slot->op))) {
         return false;
     }
     bool is_first = neighbor(slot, false) == NULL;
@@ -89,8 +95,7 @@ void read_order_prepare_repeat(struct reply_slot *slot) {
 
 /* Scripts and each consistency level have their own queues, and overtake each other. */
 static bool run_in_order(const struct op *a, const struct op *b) {
-    return a->level == b->level && command_is(buffer_slice(&a->command), COMMAND_EVAL_RO) ==
-                                       command_is(buffer_slice(&b->command), COMMAND_EVAL_RO);
+    return a->level == b->level && is_script(a) == is_script(b);
 }
 
 /* The held reads behind an outdated one would be outdated by its new result. */
