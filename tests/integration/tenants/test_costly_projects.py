@@ -1,4 +1,4 @@
-"""The work of a project is limited, counted and scheduled: see docs/fairness.md."""
+"""The work of a project is limited, counted and scheduled: see docs/limits.md."""
 
 import os
 import re

@@ -42,7 +42,7 @@ class DocsTest(unittest.TestCase):
     @quick
     def test_the_index_lists_every_page(self):
         self.assertIn("(docs/README.md)", read("README.md"))
-        redirects = {"docs/consistency.md", "docs/tls.md"}
+        redirects = {"docs/consistency.md", "docs/fairness.md", "docs/tls.md"}
         for page in set(files("docs/*.md")) - redirects - {"docs/README.md"}:
             self.assertIn(f"({os.path.basename(page)})", read("docs/README.md"))
 
