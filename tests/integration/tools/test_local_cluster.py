@@ -1,13 +1,18 @@
 """scripts/up and scripts/down, run in a copy of the checkout with ports of its own."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
 import tempfile
+import textwrap
+from pathlib import Path
 
 from harness.case import ClusterTest, long
 from harness.cluster import ROOT, Options, free_port
+from harness.fixtures import addon
+from harness.fixtures.sources import read
 from harness.resp import Client
 from harness.wait import wait_for
 
@@ -34,9 +39,31 @@ class LocalClusterTest(ClusterTest):
                 file.write("#!/bin/sh\necho done\n")
         os.makedirs(os.path.join(self.root, "build/node"))
         os.symlink(Options.binary, os.path.join(self.root, "build/node/invoke-kvd"))
+        # These tests need no Node.js, unless they call _add_package().
+        self.environment = dict(os.environ)
+        self._shadow_node("exit 127")
         self.ports = {n: (free_port(), free_port(), free_port()) for n in (1, 2, 3)}
         self._write_configs()
         self.addCleanup(self._script, "down", "--purge")
+
+    def _shadow_node(self, code):
+        program = Path(self.root, "bin/node")
+        program.parent.mkdir(exist_ok=True)
+        program.write_text(f"#!/bin/sh\n{code}\n", encoding="ascii")
+        program.chmod(0o755)
+        self.environment["PATH"] = f"{program.parent}:{os.environ['PATH']}"
+
+    def _add_package(self):
+        """The copy has the package's sources, and builds its own addon."""
+        addon.PACKAGE.install()
+        self.environment = {**os.environ, **addon.OFFLINE, "NODE_INCLUDE_DIR": addon.HEADERS}
+        for folder in ("base", "protocol", "client/include", "client/src"):
+            shutil.copytree(Path(ROOT, folder), Path(self.root, folder))
+        for folder in ("examples", "lib", "scripts", "src"):
+            shutil.copytree(Path(addon.DIRECTORY, folder), Path(self.root, "client/nodejs", folder))
+        for name in ("package.json", "client/nodejs/package.json"):
+            shutil.copy(Path(ROOT, name), Path(self.root, name))
+        self.environment["CFLAGS"] = "-O0 -g0"  # The test does not need a fast addon.
 
     def _write_configs(self):
         for n in self.ports:
@@ -55,10 +82,11 @@ class LocalClusterTest(ClusterTest):
     def _script(self, name, *arguments):
         return subprocess.run(
             [os.path.join(self.root, "scripts", name), *arguments],
+            env=self.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=240,
             check=False,
         )
 
@@ -99,6 +127,43 @@ class LocalClusterTest(ClusterTest):
             self.assertEqual(client.call("GET", "mine"), b"kept")
         self._script("down", "--purge")
         self.assertFalse(os.path.exists(self._path(1)))
+
+    @long
+    def test_up_runs_the_example_of_the_readme(self):
+        self._add_package()
+        readme = read("README.md")
+        function = re.match(r"# invoke-kv\n\n.*\n\n```js\n([^`]*)```", readme)[1]
+        self.assertRegex(function, r"(?s)kv\.get\(.*kv\.set\(")
+        out = self._up()
+        self.assertIn(textwrap.indent(function, "  "), out)
+        self.assertIn('call 1> {"count":1}\n  call 2> {"count":2}\n', out)
+
+        hello = Path(self.root, "hello.mjs")
+        self.assertIn(function, hello.read_text(encoding="utf-8"))
+        command = ["node", "hello.mjs", f"127.0.0.1:{self.ports[1][0]}"]
+        shown = re.findall(r"^    \$ node hello.mjs\n    (.*\n)", readme, re.MULTILINE)
+        self.assertTrue(shown)
+        for line in shown:
+            result = subprocess.run(
+                command, cwd=self.root, capture_output=True, text=True, timeout=60, check=False
+            )
+            self.assertEqual((result.stdout, result.stderr), (line, ""))
+
+        hello.write_text("an unfinished edit", encoding="ascii")
+        self.assertIn('call 2> {"count":2}', self._up())
+        self.assertEqual(hello.read_text(encoding="ascii"), "an unfinished edit")
+
+    def test_up_says_which_nodejs_to_install(self):
+        for code, reason in (
+            ("exit 127", "Node.js is not installed"),
+            ("echo v18.19.0", "Node.js v18.19.0 is too old"),
+            ('[ "$1" = --version ] && echo v20.19.2', "the headers of Node.js v20.19.2 are not"),
+        ):
+            self._shadow_node(code)
+            before, _, after = self._up().partition("The cluster is ready")
+            for part in (before, after):
+                self.assertRegex(part, f"because {reason}.*\nInstall Node.js 20 or later")
+        self.assertFalse(Path(self.root, "hello.mjs").exists())
 
     def test_stale_pid_file(self):
         """A pid file that names another program's process: that process is left alone."""
