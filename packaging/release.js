@@ -1,12 +1,13 @@
-// Writes the release archives, the packaged Helm chart and their checksums. scripts/release runs this program:
+// Writes the files of a release and their checksums. scripts/release describes the arguments, and runs this program:
 //
-//   node release.js OUTPUT optimized|quick PLATFORM...
+//   node release.js OUTPUT [--only=PART]... [--base=IMAGE] [--quick] [PLATFORM]...
 'use strict';
 
 const { createHash } = require('node:crypto');
 const fs = require('node:fs');
 const os = require('node:os');
 const path = require('node:path');
+const { parseArgs } = require('node:util');
 const {
   PLATFORMS, TREE, archivesOf, build, missingLibraries, missingTools, fail, finishNotices, keepLicences, librariesOf, run, systemOf,
 } = require('./bundle.js');
@@ -21,6 +22,8 @@ const SUPPORT_FILES = [
 const GLIBC = /^(ld-linux.*|lib(c|dl|m|pthread|resolv|rt))\.so/;
 const GLIBC_MINOR_MAX = 39; // Ubuntu 24.04
 const VERSION = run('scripts/lib/version', []).trim();
+
+const scratch = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-release-'));
 
 /**
  * @param {string[]} files
@@ -82,36 +85,104 @@ function stageChart(root) {
  * @param {string} file the archive to write
  * @param {string} name its top directory
  * @param {(root: string) => void} stage creates that directory
- * @returns {string} the archive's line for SHA256SUMS
  */
 function writeArchive(file, name, stage) {
-  const staging = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-release-'));
-  try {
-    stage(path.join(staging, name));
-    const normalized = ['--sort=name', '--owner=0', '--group=0', '--mode=u+w,go=rX'];
-    run('tar', ['--create', '--gzip', ...normalized, '--file', file, '--directory', staging, name]);
-  } finally {
-    fs.rmSync(staging, { recursive: true });
-  }
-  console.log(file);
-  return `${createHash('sha256').update(fs.readFileSync(file)).digest('hex')}  ${path.basename(file)}\n`;
+  const staging = fs.mkdtempSync(path.join(scratch, 'archive-'));
+  stage(path.join(staging, name));
+  const normalized = ['--sort=name', '--owner=0', '--group=0', '--mode=u+w,go=rX'];
+  run('tar', ['--create', '--gzip', ...normalized, '--file', file, '--directory', staging, name]);
 }
 
-try {
-  const [output, mode, ...names] = process.argv.slice(2);
+/** @returns {string} the directory of the Debian packages, which are built once */
+function buildPackages() {
+  const folder = path.join(scratch, 'debian/packages');
+  if (!fs.existsSync(folder)) {
+    run('scripts/package', ['--output', folder]);
+  }
+  return folder;
+}
+
+/**
+ * The release's own package replaces the Containerfile's build stage, so the image has the same server.
+ * @param {string} file
+ * @param {string} [base]
+ */
+function writeImage(file, base) {
+  const packages = buildPackages();
+  const stage = path.join(scratch, 'image');
+  for (const name of fs.readdirSync(packages).filter((other) => other.startsWith('invoke-kv_'))) {
+    fs.cpSync(path.join(packages, name), path.join(stage, 'packages', name));
+  }
+  const tag = `invoke-kv:${VERSION}`;
+  run('buildah', [
+    'build', '--isolation=chroot', `--build-context=build=${stage}`, ...(base === undefined ? [] : [`--build-arg=BASE=${base}`]),
+    `--tag=docker-archive:${file}:${tag}`, '--file=packaging/container/Containerfile', '.',
+  ]);
+  run('gzip', ['--no-name', file]);
+}
+
+/**
+ * npm names the tarball before the package's scripts put the commit's version into it, so it is renamed.
+ * @param {string} file
+ * @param {import('./bundle.js').Platform[]} platforms
+ */
+function writeTarball(file, platforms) {
+  const folder = fs.mkdtempSync(path.join(scratch, 'npm-'));
+  const names = platforms.flatMap(({ name }) => (name === 'linux-x64' ? [name, `${name}-musl`] : [name]));
+  run('npm', ['pack', './client/nodejs', '--pack-destination', folder, '--ignore-scripts=false', '--loglevel=warn'], { IKV_PLATFORMS: names.join() });
+  fs.renameSync(path.join(folder, fs.readdirSync(folder)[0]), file);
+}
+
+/**
+ * Lists only the files of this run, because the output directory may have those of earlier ones.
+ * @param {string} folder
+ * @param {string} output
+ */
+function publish(folder, output) {
+  const sums = fs.readdirSync(folder).sort().map((name) => {
+    const file = path.join(output, name);
+    fs.copyFileSync(path.join(folder, name), file);
+    console.log(file);
+    return `${createHash('sha256').update(fs.readFileSync(file)).digest('hex')}  ${name}\n`;
+  });
+  fs.writeFileSync(path.join(output, 'SHA256SUMS'), sums.join(''));
+}
+
+function main() {
+  const { values: { only, base, quick }, positionals: [output, ...names] } = parseArgs({
+    allowPositionals: true,
+    options: { only: { type: 'string', multiple: true }, base: { type: 'string' }, quick: { type: 'boolean' } },
+  });
   const platforms = PLATFORMS.filter(({ name }) => names.length === 0 || names.includes(name));
   const missing = [...missingTools(platforms), ...platforms.flatMap((platform) => missingLibraries(platform, systemOf(platform)))];
   if (missing.length > 0) {
     fail(`cannot build the release without ${missing.join(', ')}`);
   }
+  const folder = path.join(scratch, 'release');
+  fs.mkdirSync(folder);
   fs.mkdirSync(output, { recursive: true });
-  const sums = platforms.map((platform) => {
-    const name = `invoke-kv-${VERSION}-${platform.name}`;
-    return writeArchive(path.join(output, `${name}.tar.gz`), name, (root) => stagePrograms(platform, root, mode === 'optimized'));
-  });
-  sums.push(writeArchive(path.join(output, `invoke-kv-chart-${VERSION}.tgz`), 'invoke-kv', stageChart));
-  fs.writeFileSync(path.join(output, 'SHA256SUMS'), sums.join(''));
+  const parts = {
+    packages: () => fs.cpSync(buildPackages(), folder, { recursive: true }),
+    image: () => writeImage(path.join(folder, `invoke-kv-image-${VERSION}.tar`), base),
+    archives: () => platforms.forEach((platform) => {
+      const name = `invoke-kv-${VERSION}-${platform.name}`;
+      writeArchive(path.join(folder, `${name}.tar.gz`), name, (root) => stagePrograms(platform, root, !quick));
+    }),
+    chart: () => writeArchive(path.join(folder, `invoke-kv-chart-${VERSION}.tgz`), 'invoke-kv', stageChart),
+    npm: () => writeTarball(path.join(folder, `invoke-kv-${VERSION}.tgz`), platforms),
+  };
+  for (const [name, write] of Object.entries(parts).filter(([part]) => only?.includes(part) ?? true)) {
+    console.error(`building: ${name} ...`);
+    write();
+  }
+  publish(folder, output);
+}
+
+try {
+  main();
 } catch (error) {
   console.error(error instanceof Error ? error.message : error);
   process.exitCode = 1;
+} finally {
+  fs.rmSync(scratch, { recursive: true });
 }
