@@ -42,7 +42,7 @@ class Contestant:
 
     def cpu_s(self) -> float:
         """Processor time of all its processes and their children so far."""
-        return sum(self._children_cpu_s(pid) + _cpu_s(pid) for pid in self.pids)
+        return sum(self._children_cpu_s(pid) + own_cpu_s(pid) for pid in self.pids)
 
     def _children_cpu_s(self, pid: int) -> float:
         """Redis and Valkey rewrite their log in a child process, which can exit at any time."""
@@ -62,7 +62,7 @@ def _children(pid: int) -> list[int]:
         return [int(child) for child in file.read().split()]
 
 
-def _cpu_s(pid: int) -> float:
+def own_cpu_s(pid: int) -> float:
     """The process's own clock: an idle second takes less than a tick of what /proc tells."""
     with open(f"/proc/{pid}/stat", encoding="ascii") as file:
         fields = file.read().rpartition(")")[2].split()

@@ -7,8 +7,9 @@ import json
 import os
 import statistics
 import subprocess
+from pathlib import Path
 
-from common import ROOT, Figures, give_up, say, serving
+from common import ROOT, Figures, find_server, give_up, say, serving
 
 HERE = os.path.join(ROOT, "bench/nodejs")
 GOAL = 1.0  # of ioredis, in both
@@ -30,6 +31,18 @@ def prepare(*folders: str) -> None:
                 give_up(f"npm could not install what {folder} needs")
     command = ["node", "scripts/build.js"]
     subprocess.run(command, cwd=os.path.join(ROOT, "client/nodejs"), check=True)
+
+
+def build_tree(name: str) -> str:
+    """Returns the source tree of another build, with an optimized server and addon."""
+    tree = Path(find_server(name)).parents[2]
+    if not (tree / "client/nodejs/scripts/build.js").exists():
+        give_up(f"{name} is neither a built checkout nor a commit with the Node.js package")
+    if not (tree / "client/nodejs/build/invoke_kv.node").exists():
+        headers = f"{ROOT}/client/nodejs/node_modules/node-api-headers/include"
+        command = ["node", f"{tree}/client/nodejs/scripts/build.js"]
+        subprocess.run(command, env={**os.environ, "NODE_INCLUDE_DIR": headers}, check=True)
+    return str(tree)
 
 
 def call(client: str, port: int, calls: int) -> dict[str, Figures]:

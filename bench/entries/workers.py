@@ -5,16 +5,13 @@ The part "cold" needs root. The part "guests" builds an earlier release when it 
 
 import argparse
 import itertools
-import os
 import statistics
-import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
-from common import ROOT, find_server, give_up, run_parts, say, shard_of, verdict
+from common import give_up, run_parts, say, shard_of, verdict
 from delays import delayed_network
 from deployment import deployed
-from entries.nodejs import prepare
+from entries.nodejs import build_tree, prepare
 
 BASELINE = "80b680d4"  # the last release whose projects took turns on a connection
 ROUND_TRIP_MS = 200
@@ -80,18 +77,8 @@ def watches(directory: str, _: argparse.Namespace) -> Iterator[bool]:
     yield report(f"1,000 watches add {added} connections", "none", added <= 0)
 
 
-def build_baseline() -> str:
-    """Returns its source tree, with the server and the addon optimized like those of this one."""
-    tree = Path(find_server(BASELINE)).parents[2]
-    if not (tree / "client/nodejs/build/invoke_kv.node").exists():
-        headers = f"{ROOT}/client/nodejs/node_modules/node-api-headers/include"
-        command = ["node", f"{tree}/client/nodejs/scripts/build.js"]
-        subprocess.run(command, env={**os.environ, "NODE_INCLUDE_DIR": headers}, check=True)
-    return str(tree)
-
-
 def guests(directory: str, options: argparse.Namespace) -> Iterator[bool]:
-    with deployed(directory, tree=build_baseline()) as old, deployed(directory) as own:
+    with deployed(directory, tree=build_tree(BASELINE)) as old, deployed(directory) as own:
         rounds = [
             [each.run("guests", FIFTY)["us"] for each in (own, old)] for _ in range(options.rounds)
         ]
