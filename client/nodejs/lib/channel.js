@@ -32,7 +32,21 @@ const openChannels = new WeakMap();
  * @property {(error: KvError) => void} onEnd may be called more than once, but never synchronously by openChannel()
  */
 
-const closed = () => new KvError('CLOSED', 'the channel between the sandbox and its host is closed');
+const closed = (message = 'the channel between the sandbox and its host is closed') => new KvError('CLOSED', message);
+
+/**
+ * The reason for a normal end, which every invocation has. It gets no stack trace, because that costs as much as a call.
+ * @param {string} [message]
+ */
+function sessionEnded(message) {
+  const { stackTraceLimit } = Error;
+  Reflect.set(Error, 'stackTraceLimit', 0); // Unlike an assignment, this does not throw if a sandbox has frozen Error.
+  try {
+    return closed(message);
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  }
+}
 
 /** @param {number} maxBytes */
 const tooLong = (maxBytes) => new KvError('TOO_BIG', `a message exceeds the channel's limit of ${maxBytes} bytes`);
@@ -60,32 +74,50 @@ function overStream(stream, { maxBytes, onMessage, onEnd }) {
   // One growing buffer, because a list of tiny chunks would take far more memory than the limit.
   let line = Buffer.alloc(0);
   let size = 0;
+  /** @type {(chunk: Buffer, start: number, end: number) => void} */
+  const keep = (chunk, start, end) => {
+    if (size + end - start > line.length) {
+      line = Buffer.concat([line], Math.min(maxBytes, 2 * (size + end - start)));
+    }
+    size += chunk.copy(line, size, start, end);
+  };
   stream.on('data', (data) => {
-    let rest = typeof data === 'string' ? Buffer.from(data) : data;
-    while (rest.length > 0 && !stream.destroyed) {
-      const newline = rest.indexOf(NEWLINE);
-      const length = newline < 0 ? rest.length : newline;
-      if (size + length > maxBytes) {
+    const chunk = typeof data === 'string' ? Buffer.from(data) : data;
+    for (let start = 0; start < chunk.length && !stream.destroyed;) {
+      const newline = chunk.indexOf(NEWLINE, start);
+      const end = newline < 0 ? chunk.length : newline;
+      if (size + end - start > maxBytes) {
         onEnd(tooLong(maxBytes));
         return;
       }
-      if (size + length > line.length) {
-        line = Buffer.concat([line], Math.min(maxBytes, 2 * (size + length)));
-      }
-      size += rest.copy(line, size, 0, length);
-      rest = rest.subarray(length + 1);
-      if (newline >= 0) {
+      if (newline < 0) {
+        keep(chunk, start, end);
+      } else if (size === 0) {
+        onMessage(chunk.toString('utf8', start, end));
+      } else {
+        keep(chunk, start, end);
         const text = line.toString('utf8', 0, size);
         size = 0;
         line = line.length > KEPT_MAX ? Buffer.alloc(0) : line;
         onMessage(text);
       }
+      start = end + 1;
     }
   });
   for (const event of ['end', 'close', 'error']) {
     stream.on(event, () => onEnd(closed()));
   }
-  return { send: (text, onSent) => void stream.write(`${text}\n`, onSent), close: () => void stream.destroy() };
+  return {
+    send(text, onSent) {
+      // A callback costs a tick, so the first message in the stream's buffer counts as sent.
+      const isFirst = stream.writableLength === 0;
+      stream.write(`${text}\n`, isFirst ? undefined : onSent);
+      if (isFirst) {
+        onSent?.();
+      }
+    },
+    close: () => void stream.destroy(),
+  };
 }
 
 /**
@@ -160,4 +192,4 @@ function openChannel(carrier, receiver) {
   return has('write') ? overStream(carrier, receiver) : overPort(carrier, receiver);
 }
 
-module.exports = { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION };
+module.exports = { closed, NO_GUEST, openChannel, peekType, sessionEnded, tooLong, VERSION };

@@ -10,15 +10,16 @@ const { KEY_MAX, Op, SetFlag } = require('./protocol.js');
 const PREFIX_MAX = 500;
 const ARGUMENTS_MAX = 65520;
 const NAME_MAX = 64;
-const EMPTY = fromText('');
 const CONTAINERS = new Set(Object.keys(TABLE).filter((name) => name.includes('|')).map((name) => name.split('|')[0]));
 
-/** @param {Uint8Array | undefined} word */
-const nameOf = (word) => (word === undefined ? '' : toText(word.subarray(0, NAME_MAX)).toLowerCase());
+/** @typedef {string | Uint8Array} AnyWord a string is ASCII, so the length is always the number of bytes */
+
+/** @param {AnyWord} [word] */
+const nameOf = (word = '') => (typeof word === 'string' ? word.slice(0, NAME_MAX) : toText(word.subarray(0, NAME_MAX))).toLowerCase();
 
 /**
  * Classifies a command like call_kind_of() in the C client.
- * @param {Uint8Array[]} words
+ * @param {AnyWord[]} words
  */
 function kindOf(words) {
   const first = nameOf(words[0]);
@@ -31,13 +32,13 @@ function kindOf(words) {
 
 /**
  * Whether a command is about the connection; the client library refuses those.
- * @param {Uint8Array} word
+ * @param {AnyWord} word
  */
 const isOfConnection = (word) => nameOf(word) !== 'client' && kindOf([word]) === 'connection';
 
 /**
  * Such a command would delay the other calls that share its connection. See call_would_block() in the C client.
- * @param {Uint8Array[]} words
+ * @param {AnyWord[]} words
  */
 function wouldBlock(words) {
   const name = nameOf(words[0]);
@@ -51,42 +52,60 @@ function wouldBlock(words) {
   return nameOf(words[at]) === 'block';
 }
 
-/** @param {(string | number | Uint8Array)[]} words */
-const wordsOf = (...words) => words.map((word) => (typeof word === 'object' ? word : fromText(String(word))));
+/** @param {AnyWord} prefix */
+const patternOf = (prefix) => `${(typeof prefix === 'string' ? prefix : toText(prefix)).replace(/[*?[\]\\]/g, '\\$&')}*`;
 
-/** @param {Uint8Array} prefix */
-const patternOf = (prefix) => `${toText(prefix).replace(/[*?[\]\\]/g, '\\$&')}*`;
-
+/** @template {AnyWord} [Word=Uint8Array] */
 class CommandLink {
-  /** @type {Uint8Array[]} */
+  #toWord;
+  /** @type {Word[]} */
   #parts = [];
   #size = 0;
   /** @type {number[]} */
   #counts = []; // words of the commands in a transaction
 
-  /** @param {Uint8Array} content */
-  bytes(content) {
-    this.#size += content.length;
+  /** @param {(text: string) => Word} [toWord] encodes text, but may return ASCII text as it is */
+  constructor(toWord = /** @type {any} */ (fromText)) {
+    this.#toWord = toWord;
+  }
+
+  /** @param {number} size */
+  #count(size) {
+    this.#size += size;
     if (this.#size > REQUEST_MAX) {
       this.#clear();
       throw requestTooBig();
     }
-    if (content.length > 0) {
-      this.#parts.push(copy(content));
+    return size;
+  }
+
+  /** @param {Uint8Array} content */
+  bytes(content) {
+    if (this.#count(content.length) > 0) {
+      this.#parts.push(/** @type {Word} */ (copy(content)));
     }
     return content.length;
   }
 
   /** @param {string} string */
   text(string) {
-    return this.bytes(fromText(string));
+    const word = this.#toWord(string);
+    if (this.#count(word.length) > 0) {
+      this.#parts.push(word);
+    }
+    return word.length;
   }
 
   /** @param {string | Uint8Array} content */
   piece(content) {
     if ((typeof content === 'string' ? this.text(content) : this.bytes(content)) === 0) {
-      this.#parts.push(EMPTY);
+      this.#parts.push(this.#toWord(''));
     }
+  }
+
+  /** @param {(number | string | Word)[]} words */
+  #wordsOf(...words) {
+    return words.map((word) => (typeof word === 'object' ? word : this.#toWord(String(word))));
   }
 
   /** @param {number} count */
@@ -109,7 +128,8 @@ class CommandLink {
    * @param {number} extra
    */
   takeRequest(op, size, valueSize, number, extra) {
-    const [parts, counts] = [this.#parts, this.#counts];
+    const parts = this.#parts;
+    const counts = this.#counts;
     this.#clear();
     if (op === Op.TRANSACTION) {
       let at = 0;
@@ -122,7 +142,7 @@ class CommandLink {
   /**
    * What the client library makes of a request.
    * @param {number} op
-   * @param {Uint8Array[]} parts
+   * @param {Word[]} parts
    * @param {number} size
    * @param {number} valueSize
    * @param {number} number
@@ -137,20 +157,20 @@ class CommandLink {
     }
     if (op === Op.GET_MANY || op === Op.DELETE_MANY) {
       this.#checkKeys(parts);
-      return wordsOf(op === Op.GET_MANY ? 'MGET' : 'DEL', ...parts);
+      return this.#wordsOf(op === Op.GET_MANY ? 'MGET' : 'DEL', ...parts);
     }
     if (op === Op.SET_MANY) {
       const keys = parts.slice(0, size);
       this.#checkKeys(keys);
-      return wordsOf('MSET', ...keys.flatMap((key, i) => [key, parts[size + i]]));
+      return this.#wordsOf('MSET', ...keys.flatMap((key, i) => [key, parts[size + i]]));
     }
-    const key = size > 0 ? parts[0] : EMPTY;
-    const value = valueSize > 0 ? parts[parts.length - 1] : EMPTY;
+    const key = size > 0 ? parts[0] : '';
+    const value = valueSize > 0 ? parts[parts.length - 1] : '';
     if (op === Op.LIST) {
       if (key.length > PREFIX_MAX) {
         throw errorOf(23);
       }
-      return wordsOf('SCAN', value, 'MATCH', patternOf(key), 'COUNT', number);
+      return this.#wordsOf('SCAN', value, 'MATCH', patternOf(key), 'COUNT', number);
     }
     this.#checkKeys([key]);
     return this.#simpleCommand(op, key, value, number, extra);
@@ -158,8 +178,8 @@ class CommandLink {
 
   /**
    * @param {number} op
-   * @param {Uint8Array} key
-   * @param {Uint8Array} value
+   * @param {string | Word} key
+   * @param {string | Word} value
    * @param {number} number
    * @param {number} extra
    */
@@ -168,43 +188,43 @@ class CommandLink {
     switch (op) {
       case Op.GET:
       case Op.GET_BYTES:
-        return wordsOf('GET', key);
+        return this.#wordsOf('GET', key);
       case Op.SET:
-        return wordsOf(
+        return this.#wordsOf(
           'SET', key, value, ...expiry, ...(extra & SetFlag.IF_MISSING ? ['NX'] : []),
           ...(extra & SetFlag.IF_EXISTS ? ['XX'] : []), ...(extra & SetFlag.KEEP_TTL ? ['KEEPTTL'] : []),
         );
       case Op.HAS:
-        return wordsOf('EXISTS', key);
+        return this.#wordsOf('EXISTS', key);
       case Op.DELETE:
-        return wordsOf('DEL', key);
+        return this.#wordsOf('DEL', key);
       case Op.CLEAR:
-        return wordsOf('FLUSHDB');
+        return this.#wordsOf('FLUSHDB');
       case Op.INCREMENT:
-        return wordsOf('INCRBY', key, number);
+        return this.#wordsOf('INCRBY', key, number);
       case Op.CAS:
-        return wordsOf('SET', key, value, 'IFVER', extra, ...expiry);
+        return this.#wordsOf('SET', key, value, 'IFVER', extra, ...expiry);
       case Op.CAS_DELETE:
-        return wordsOf('DELEX', key, 'IFVER', extra);
+        return this.#wordsOf('DELEX', key, 'IFVER', extra);
       case Op.GET_VERSION:
-        return wordsOf('GETVER', key);
+        return this.#wordsOf('GETVER', key);
       case Op.TTL:
-        return wordsOf('PTTL', key);
+        return this.#wordsOf('PTTL', key);
       case Op.USAGE:
-        return wordsOf('PROJECT', 'INFO');
+        return this.#wordsOf('PROJECT', 'INFO');
       default:
         throw errorOf(1);
     }
   }
 
-  /** @param {Uint8Array[]} keys */
+  /** @param {AnyWord[]} keys */
   #checkKeys(keys) {
     if (keys.some((key) => key.length > KEY_MAX)) {
       throw errorOf(23);
     }
   }
 
-  /** @param {Uint8Array[]} words */
+  /** @param {Word[]} words */
   #anyCommand(words) {
     if (words.length > ARGUMENTS_MAX) {
       throw errorOf(23);

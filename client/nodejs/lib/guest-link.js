@@ -2,14 +2,15 @@
 'use strict';
 
 const bareTimers = require('./bare-timers.js');
-const { byteLength } = require('./bytes.js');
-const { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
+const { byteLength, fromText } = require('./bytes.js');
+const { closed, NO_GUEST, openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
 const { GuestTurns } = require('./guest-turns.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { clearTimeout, hasTimers, now, seedIds, setTimeout } = require('./runtime.js');
+const { Watchdog } = require('./watchdog.js');
 const { fromWire, toWire } = require('./wire.js');
 
 const LINEARIZABLE = 1; // the project number of the kv that reads at the leader
@@ -19,6 +20,7 @@ const TIMER_MAX_MS = 86400000;
 const ENVELOPE_BYTES = 64; // for the ID and the timeout
 const GRACE_MS = 5000; // the host reports timeouts itself, so the guest gives up only on a host that stays silent
 const DRAIN_MS = 30000; // a call can depend on the guest's own code, such as the source of a stream, which may never finish
+const RETURN_MICROTASKS = 32; // more than any method needs to pass on the outcome of its last request
 const READS = new Set(/** @type {number[]} */ ([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.LIST, Op.TTL, Op.USAGE]));
 const EVENT_TYPES = new Map(Object.entries(EventType).map(([name, number]) => [name.toLowerCase(), number]));
 
@@ -30,10 +32,20 @@ let sessionCount = 0;
  * @property {number} bytes
  * @property {number} deadline
  * @property {boolean} isRead
- * @property {NodeJS.Timeout} timer
- * @property {() => void} [cancelGrace]
+ * @property {boolean} asBytes whether the strings of the result become bytes
+ * @property {(value: any) => unknown} decode
  * @property {(value: unknown) => void} resolve
  * @property {(error: unknown) => void} reject
+ * @property {(() => void) | undefined} cancelTimer set while the call is queued, and once it is overdue
+ * @property {boolean} isAbandoned whether the caller has been told that the host is silent
+ * @property {Promise<unknown>} [settled] shared by all drain() calls
+ */
+
+/**
+ * @typedef {object} Drain
+ * @property {number} started the number of method calls before this drain()
+ * @property {number} running how many of them have not finished
+ * @property {() => void} stopWaiting
  */
 
 /**
@@ -43,6 +55,38 @@ let sessionCount = 0;
 const unanswered = (call, error) =>
   (call.isRead ? error : new KvError('UNKNOWN_OUTCOME', `the call may or may not have taken effect: ${error.message}`));
 
+/**
+ * ASCII text has as many bytes as characters, so it need not be encoded for the checks only to be decoded for the message.
+ * @param {string} text
+ */
+const toWord = (text) => (byteLength(text) === text.length ? text : fromText(text));
+
+/**
+ * @param {Call} call
+ * @param {unknown} value
+ */
+function complete(call, value) {
+  try {
+    call.resolve(call.decode(fromWire(value, call.asBytes)));
+  } catch (error) {
+    call.reject(error);
+  }
+}
+
+/**
+ * Returns a promise that resolves when the call succeeds or fails.
+ * @param {Call} call
+ */
+const settled = (call) => (call.settled ??= new Promise((done) => {
+  for (const name of /** @type {const} */ (['resolve', 'reject'])) {
+    const settle = call[name];
+    call[name] = (outcome) => done(settle(outcome));
+  }
+}));
+
+const timedOut = () => new KvError('TIMEOUT', "no answer from the sandbox's host before the call timed out", true);
+
+/** @extends {CommandLink<string | Uint8Array>} */
 class GuestLink extends CommandLink {
   #channel;
   #limits = { maxCalls: 0, maxMessageBytes: 0, maxWatches: 0 };
@@ -53,17 +97,17 @@ class GuestLink extends CommandLink {
   /** @type {Map<number, Call>} */
   #sent = new Map();
   #sentBytes = 0;
+  #watchdog = new Watchdog((time) => this.#checkSent(time));
   /** @type {Map<number, () => void>} */
   #locks = new Map();
   /** @type {{ resolve: (welcome: any) => void, reject: (error: KvError) => void } | undefined} */
   #greeting;
   #isHostListening = false;
-  /** @type {Map<number, Promise<unknown>>} */
-  #unsettled = new Map(); // requests
-  /** @type {Set<Promise<unknown>>} */
-  #runningCalls = new Set(); // calls of methods, each of which can make several requests
-  /** @type {Set<() => void>} */
-  #drains = new Set(); // each function makes a drain() give up
+  // These count the calls of methods, each of which can make several requests.
+  #startedCalls = 0;
+  #runningCalls = 0;
+  /** @type {Set<Drain> | undefined} */
+  #drains;
   #stopTicks = () => {};
   closed = false;
   timeout = 0;
@@ -73,7 +117,7 @@ class GuestLink extends CommandLink {
 
   /** @param {unknown} carrier */
   constructor(carrier) {
-    super();
+    super(toWord);
     this.#channel = openChannel(carrier, {
       maxBytes: Infinity, // the host is trusted to keep to its own limit
       accepts: (text, session) => this.#accepts(text, session),
@@ -108,7 +152,7 @@ class GuestLink extends CommandLink {
     }).finally(cancelTimer);
   }
 
-  close(reason = closed()) {
+  close(reason = sessionEnded()) {
     if (this.closed) {
       return;
     }
@@ -120,10 +164,11 @@ class GuestLink extends CommandLink {
     this.#greeting?.reject(reason);
     this.#queued.forEach((_, id) => this.#remove(id)?.reject(reason));
     this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, reason)));
+    this.#watchdog.stop();
     this.watches.forEach((_, id) => this.#endWatch(id, reason));
     this.#locks.forEach((onLost) => onLost());
     this.turns.close();
-    this.#drains.forEach((giveUp) => giveUp());
+    this.#drains?.forEach((drain) => drain.stopWaiting());
     this.#stopTicks();
   }
 
@@ -140,6 +185,7 @@ class GuestLink extends CommandLink {
       this.#stopTicks = bareTimers.addHost((delay) => this.#post({ type: 'timer', delay: Math.min(delay, TIMER_MAX_MS) }));
     }
     this.#greeting?.resolve(message);
+    this.#greeting = undefined;
   }
 
   /** @param {object} message */
@@ -154,16 +200,18 @@ class GuestLink extends CommandLink {
     try {
       const message = JSON.parse(text);
       const { type, id } = message;
-      this.turns.answer(id);
+      const call = type === 'result' || type === 'error' ? this.#remove(id) : undefined;
+      if (call === undefined) {
+        this.turns.answer(id);
+      }
       if (type === 'welcome') {
         this.#welcome(message);
       } else if (type === 'tick') {
         bareTimers.tick();
-      } else if (type === 'result') {
-        this.#remove(id)?.resolve(message.value);
+      } else if (type === 'result' && call !== undefined) {
+        complete(call, message.value);
       } else if (type === 'error') {
         const error = new KvError(message.code, message.message, message.retryable);
-        const call = this.#remove(id);
         call?.reject(call.isRead ? error : Object.assign(error, { outcome: message.outcome }));
         this.#endWatch(id, error);
       } else if (type === 'events') {
@@ -173,9 +221,11 @@ class GuestLink extends CommandLink {
         this.#post({ type: 'ack', id });
       } else if (type === 'bye') {
         this.#isHostListening = false;
-        this.close(new KvError('CLOSED', `the host ended the session: ${message.message}`));
+        this.close(sessionEnded(`the host ended the session: ${message.message}`));
       }
-      this.#sendQueued();
+      if (this.#queuedBytes > 0) {
+        this.#sendQueued();
+      }
     } catch (error) {
       this.close(new KvError('PROTOCOL', `invalid message from the host: ${/** @type {Error} */ (error).message}`));
     }
@@ -199,14 +249,11 @@ class GuestLink extends CommandLink {
     const id = ++this.#lastId;
     try {
       const { commands, asBytes } = this.takeRequest(op, size, valueSize, number, extra);
+      const linearizable = project === LINEARIZABLE || undefined;
       const request = op === Op.TRANSACTION
-        ? { type: 'transaction', commands: toWire(commands) }
-        : { type: 'command', words: toWire(commands[0]) };
-      const settled = this.#call(id, { ...request, linearizable: project === LINEARIZABLE }, timeout || this.timeout, READS.has(op))
-        .then((value) => decode(fromWire(value, asBytes)))
-        .then(resolve, reject)
-        .finally(() => this.#unsettled.delete(id));
-      this.#unsettled.set(id, settled);
+        ? { type: 'transaction', commands: toWire(commands), linearizable }
+        : { type: 'command', words: toWire(commands[0]), linearizable };
+      this.#call(id, request, timeout || this.timeout, READS.has(op), asBytes, decode, resolve, reject);
     } catch (error) {
       reject(error);
     }
@@ -216,10 +263,11 @@ class GuestLink extends CommandLink {
   /**
    * Drops an aborted call unless it has been sent. The host counts a sent call until it replies.
    * @param {number} id
+   * @param {unknown} reason
    */
-  abandon(id) {
+  abandon(id, reason) {
     if (this.#queued.has(id)) {
-      this.#remove(id)?.reject(new KvError('CLOSED', 'the call was aborted before it was sent'));
+      this.#remove(id)?.reject(reason);
     }
   }
 
@@ -228,11 +276,26 @@ class GuestLink extends CommandLink {
    * @type {import('./signatures.js').TrackCall}
    */
   trackCall = (call) => {
-    const forget = () => this.#runningCalls.delete(call);
-    this.#runningCalls.add(call);
-    call.then(forget, forget);
-    return call.then();
+    const number = ++this.#startedCalls;
+    this.#runningCalls++;
+    return call.then((value) => {
+      this.#finishCall(number);
+      return value;
+    }, (error) => {
+      this.#finishCall(number);
+      throw error;
+    });
   };
+
+  /** @param {number} number */
+  #finishCall(number) {
+    this.#runningCalls--;
+    this.#drains?.forEach((drain) => {
+      if (number <= drain.started && --drain.running === 0) {
+        drain.stopWaiting();
+      }
+    });
+  }
 
   /**
    * Waits for the calls made so far. Later ones do not count, or a loop in the background could delay it forever.
@@ -240,84 +303,128 @@ class GuestLink extends CommandLink {
    * be falsy, because programs pass the result on, as in `drain().then(process.exit)` or `drain().then(callback)`.
    */
   async drain() {
-    const calls = [...this.#runningCalls];
+    const drain = { started: this.#startedCalls, running: this.#runningCalls, stopWaiting() {} };
+    const drains = (this.#drains ??= new Set()).add(drain);
     // Requests have their own timeouts, which may be longer than the limit.
-    await Promise.all([...this.#unsettled.values(), calls.length > 0 && !this.closed && this.#awaitCalls(calls)]);
-    return calls.filter((call) => this.#runningCalls.has(call)).length;
+    const requests = [...this.#sent.values(), ...this.#queued.values()].filter((call) => !call.isAbandoned);
+    await Promise.all([...requests.map(settled), drain.running > 0 && !this.closed && this.#awaitCalls(drain)]);
+    // A call whose last request has just ended still has to return. A timer cannot wait for that, because a sandbox may
+    // have none after the end of its session.
+    for (let i = 0; i < RETURN_MICROTASKS && drain.running > 0; i++) {
+      await undefined;
+    }
+    drains.delete(drain);
+    return drain.running;
   }
 
-  /** @param {Promise<unknown>[]} calls */
-  #awaitCalls(calls) {
+  /** @param {Drain} drain */
+  #awaitCalls(drain) {
     return new Promise((resolve) => {
-      const end = () => {
+      const cancelTimer = setReplyTimer(() => resolve(undefined), Math.max(DRAIN_MS, this.timeout));
+      drain.stopWaiting = () => {
         cancelTimer();
-        this.#drains.delete(end);
         resolve(undefined);
       };
-      const cancelTimer = setReplyTimer(end, Math.max(DRAIN_MS, this.timeout));
-      this.#drains.add(end);
-      void Promise.allSettled(calls).then(end);
     });
   }
 
   /**
+   * Sends or queues a request. Throws if it is refused.
    * @param {number} id
    * @param {object} request
    * @param {number} timeout
    * @param {boolean} isRead
+   * @param {boolean} asBytes
+   * @param {Call['decode']} decode
+   * @param {Call['resolve']} resolve
+   * @param {Call['reject']} reject
    */
-  #call(id, request, timeout, isRead) {
-    return new Promise((resolve, reject) => {
-      const text = JSON.stringify(request);
-      const bytes = byteLength(text) + ENVELOPE_BYTES;
-      if (this.closed) {
-        throw closed();
-      }
-      if (bytes > this.#limits.maxMessageBytes) {
-        throw tooLong(this.#limits.maxMessageBytes);
-      }
-      if (this.#queued.size >= QUEUED_MAX || this.#queuedBytes + bytes > QUEUED_BYTES_MAX) {
-        throw new KvError('BUSY', 'the kv request queue of this sandbox is full; await pending calls and retry', true);
-      }
-      const timer = setTimeout(() => this.#timeOut(id), timeout);
-      this.#queued.set(id, { text, bytes, deadline: now() + timeout, isRead, timer, resolve, reject });
-      this.#queuedBytes += bytes;
-      this.#sendQueued();
-    });
+  #call(id, request, timeout, isRead, asBytes, decode, resolve, reject) {
+    const text = JSON.stringify(request);
+    const bytes = byteLength(text) + ENVELOPE_BYTES;
+    if (this.closed) {
+      throw closed();
+    }
+    if (bytes > this.#limits.maxMessageBytes) {
+      throw tooLong(this.#limits.maxMessageBytes);
+    }
+    /** @type {Call} */
+    const call = { text, bytes, deadline: now() + timeout, isRead, asBytes, decode, resolve, reject, cancelTimer: undefined, isAbandoned: false };
+    if (this.#queuedBytes === 0 && this.#hasRoom(call)) {
+      this.#send(id, call, timeout);
+      return;
+    }
+    if (this.#queued.size >= QUEUED_MAX || this.#queuedBytes + bytes > QUEUED_BYTES_MAX) {
+      throw new KvError('BUSY', 'the kv request queue of this sandbox is full; await pending calls and retry', true);
+    }
+    // The queue can be too long for the watchdog to search.
+    const timer = setTimeout(() => this.#remove(id)?.reject(timedOut()), timeout);
+    call.cancelTimer = () => clearTimeout(timer);
+    this.#queued.set(id, call);
+    this.#queuedBytes += bytes;
+    this.#sendQueued();
+  }
+
+  /** @param {Call} call */
+  #hasRoom(call) {
+    return this.#sent.size < this.#limits.maxCalls && this.#sentBytes + call.bytes <= this.#limits.maxMessageBytes;
+  }
+
+  /**
+   * @param {number} id
+   * @param {Call} call
+   * @param {number} timeLeft
+   */
+  #send(id, call, timeLeft) {
+    this.#sent.set(id, call);
+    this.#sentBytes += call.bytes;
+    this.#watchdog.watch(call.deadline);
+    this.#channel.send(`{"id":${id},"timeout":${Math.max(1, Math.floor(timeLeft))},${call.text.slice(1)}`);
   }
 
   #sendQueued() {
     for (const [id, call] of this.#queued) {
-      if (this.#sent.size >= this.#limits.maxCalls || this.#sentBytes + call.bytes > this.#limits.maxMessageBytes) {
+      if (!this.#hasRoom(call)) {
         return;
       }
-      this.#queued.delete(id);
-      this.#queuedBytes -= call.bytes;
-      this.#sent.set(id, call);
-      this.#sentBytes += call.bytes;
-      this.#channel.send(`{"id":${id},"timeout":${Math.max(1, Math.floor(call.deadline - now()))},${call.text.slice(1)}`);
+      this.#remove(id);
+      this.#send(id, call, call.deadline - now());
     }
   }
 
-  /** @param {number} id */
-  #timeOut(id) {
-    const error = new KvError('TIMEOUT', "no answer from the sandbox's host before the call timed out", true);
-    const call = this.#sent.get(id);
-    if (call === undefined) {
-      this.#remove(id)?.reject(error);
-    } else {
-      call.cancelGrace = setReplyTimer(() => call.reject(unanswered(call, error)), GRACE_MS);
+  /**
+   * Starts the grace period of each overdue call. The call stays in #sent afterward, because the host still counts it.
+   * @param {number} time
+   */
+  #checkSent(time) {
+    for (const call of this.#sent.values()) {
+      if (call.deadline > time) {
+        this.#watchdog.watch(call.deadline);
+      } else {
+        call.cancelTimer ??= setReplyTimer(() => {
+          call.isAbandoned = true;
+          call.reject(unanswered(call, timedOut()));
+        }, GRACE_MS);
+      }
     }
   }
 
   /** @param {number} id */
   #remove(id) {
-    const call = this.#queued.get(id) ?? this.#sent.get(id);
-    if (call !== undefined) {
-      clearTimeout(call.timer);
-      call.cancelGrace?.();
-      this.#queuedBytes -= this.#queued.delete(id) ? call.bytes : 0;
-      this.#sentBytes -= this.#sent.delete(id) ? call.bytes : 0;
+    const call = this.#sent.get(id) ?? this.#queued.get(id);
+    if (call === undefined) {
+      return undefined;
+    }
+    call.cancelTimer?.();
+    call.cancelTimer = undefined;
+    if (this.#sent.delete(id)) {
+      this.#sentBytes -= call.bytes;
+    } else {
+      this.#queued.delete(id);
+      this.#queuedBytes -= call.bytes;
+    }
+    if (this.#sent.size === 0) {
+      this.#watchdog.rest();
     }
     return call;
   }
@@ -339,7 +446,9 @@ class GuestLink extends CommandLink {
     };
     this.#locks.set(id, onLost);
     try {
-      await this.#call(id, { type: 'track', key, value }, this.timeout, true);
+      await new Promise((resolve, reject) => {
+        this.#call(id, { type: 'track', key, value }, this.timeout, true, false, Boolean, resolve, reject);
+      });
     } catch (error) {
       untrack();
       throw error;

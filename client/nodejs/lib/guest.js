@@ -21,9 +21,12 @@ async function connectGuest(channel, options) {
   const link = new GuestLink(channel);
   const welcome = await link.greet(timeout);
   const values = options?.values ?? welcome.values;
-  const leading = new Kv(link, LINEARIZABLE, welcome.project, 0, { values });
-  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: () => /** @type {any} */ (leading) });
-  return Object.assign(kv, { close: () => link.close(), drain: () => link.drain() });
+  /** @type {any} */
+  let leadingKv; // Most invocations never need it.
+  const leading = () => (leadingKv ??= new Kv(link, LINEARIZABLE, welcome.project, 0, { values }));
+  const kv = new Kv(link, 0, welcome.project, 0, { values, leading });
+  // Assigning further properties would make V8 store the object as a hash table, which slows down every call.
+  return Object.defineProperties(kv, Object.getOwnPropertyDescriptors({ close: () => link.close(), drain: () => link.drain() }));
 }
 
 module.exports = { connectGuest: withSignature('connectGuest', resolves('channel, options?', INDEXED), connectGuest), KvError };

@@ -13,6 +13,7 @@ const NAME_MAX = 20;
 
 // The host's connection may have administrative rights, so a guest may run only the commands that the table marks for it.
 const ALLOWED = new Set(Object.keys(TABLE).filter((name) => TABLE[name][2] === 'guest').map((name) => name.toUpperCase()));
+const CONTAINERS = new Set([...ALLOWED].filter((name) => name.includes('|')).map((name) => name.split('|')[0]));
 
 /**
  * JSON.parse needs many times the size of a text that consists of tiny elements, so they are counted first.
@@ -65,13 +66,17 @@ function parseCommand(words, isInTransaction) {
   const isUsage = name === 'PROJECT' && typeof words[1] === 'string' &&
     (words.length === 2 ? /^info$/i.test(words[1]) : words[1] === 'USAGE' && words[2] === '');
   // XGROUP and XINFO are marked by subcommand.
-  const subcommand = typeof words[1] === 'string' ? words[1].slice(0, NAME_MAX).toUpperCase() : '';
-  const names = ALLOWED.has(`${name}|${subcommand}`) ? [name, subcommand] : [name];
-  const isAllowed = ALLOWED.has(names.join('|')) && !name.includes('|');
+  const subcommand = CONTAINERS.has(name) && typeof words[1] === 'string' ? words[1].slice(0, NAME_MAX).toUpperCase() : undefined;
+  const isAllowed = ALLOWED.has(subcommand === undefined ? name : `${name}|${subcommand}`) && !name.includes('|');
   if (!isAllowed && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
     throw new KvError('PERMISSION', `this ${JSON.stringify(name)} command is not allowed in a sandbox`);
   }
-  return [...names, ...words.slice(names.length).map((word) => fromWire(word, true))];
+  const parsed = words.map((word) => (typeof word === 'string' ? word : fromWire(word, true)));
+  parsed[0] = name;
+  if (subcommand !== undefined) {
+    parsed[1] = subcommand;
+  }
+  return parsed;
 }
 
 /** @param {unknown} commands */

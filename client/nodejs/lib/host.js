@@ -1,7 +1,7 @@
 // Serves one project's kv to an untrusted guest over a message channel. docs/sandboxes.md specifies the messages.
 'use strict';
 
-const { closed, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
+const { openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
@@ -41,7 +41,7 @@ class Session {
   #limits;
   #channel;
   #isGreeted = false;
-  #hasRequests = false;
+  #highestId = -Infinity; // of all requests so far
   #isClosed = false;
   /** @type {Map<number, Promise<void>>} */
   #calls = new Map();
@@ -52,6 +52,7 @@ class Session {
   #locks = new Map();
   #turns;
   #unsent = 0;
+  #onSent = () => void this.#unsent--;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   /** @type {(reason: KvError) => void} */
@@ -80,7 +81,7 @@ class Session {
   }
 
   async close() {
-    await this.#end(closed());
+    await this.#end(sessionEnded());
     await this.closed;
   }
 
@@ -116,7 +117,7 @@ class Session {
     }
     if (!this.#isClosed) {
       this.#unsent++;
-      this.#channel.send(text, () => this.#unsent--);
+      this.#channel.send(text, this.#onSent);
     }
   }
 
@@ -137,7 +138,7 @@ class Session {
       const message = parseMessage(text);
       const { type, id } = message;
       if (type === 'bye' || this.#isClosed) {
-        void this.#end(closed(), true);
+        void this.#end(sessionEnded(), true);
       } else if (!this.#isGreeted || session !== this.#channel.session) {
         this.#greet(message, session);
       } else if (type === 'timer') {
@@ -150,15 +151,23 @@ class Session {
         this.#watches.delete(id);
         this.#locks.delete(id);
         this.#turns.cancel(id);
-      } else if (!Number.isSafeInteger(id) || this.#calls.has(id) || this.#watches.has(id) || this.#locks.has(id) || this.#turns.has(id)) {
+      } else if (!Number.isSafeInteger(id) || this.#isInUse(id)) {
         throw new TypeError('a request needs an integer ID that is not in use');
       } else {
-        this.#hasRequests = true;
+        this.#highestId = Math.max(this.#highestId, id);
         this.#request(message, Buffer.byteLength(text));
       }
     } catch (error) {
       void this.#end(new KvError('PROTOCOL', `invalid message: ${/** @type {Error} */ (error).message}`));
     }
+  }
+
+  /**
+   * Guests usually count upward, and then no table needs to be searched.
+   * @param {number} id
+   */
+  #isInUse(id) {
+    return id <= this.#highestId && (this.#calls.has(id) || this.#watches.has(id) || this.#locks.has(id) || this.#turns.has(id));
   }
 
   /**
@@ -171,7 +180,7 @@ class Session {
       this.#send(bye(new KvError('CLOSED', 'another guest has connected on this channel')));
     }
     this.#channel.session = session;
-    if (this.#hasRequests) {
+    if (this.#highestId > -Infinity) {
       throw new TypeError('another guest has used this session; call serveKv() once for each guest');
     }
     if (type !== 'hello' || version !== VERSION) {
@@ -216,20 +225,37 @@ class Session {
     }
     const project = linearizable === true ? this.#project.linearizable() : this.#project;
     const reply = type === 'command'
-      ? project.command(parseCommand(words, false), { timeout })
+      ? project.relay(parseCommand(words, false), { timeout })
       : project.transaction(parseTransaction(commands), { timeout });
     this.#callBytes += bytes;
-    const settled = reply.finally(() => {
+    const release = () => {
       this.#calls.delete(id);
       this.#callBytes -= bytes;
-    });
-    this.#calls.set(id, settled.then((/** @type {unknown} */ value) => {
+    };
+    this.#calls.set(id, reply.then((/** @type {unknown} */ value) => {
+      release();
+      this.#sendResult(id, value);
+    }, (/** @type {unknown} */ error) => {
+      release();
+      this.#sendError(id, error);
+    }));
+  }
+
+  /**
+   * @param {number} id
+   * @param {unknown} value
+   */
+  #sendResult(id, value) {
+    const { maxMessageBytes } = this.#limits;
+    try {
       const text = JSON.stringify({ type: 'result', id, value: toWire(value) });
       if (Buffer.byteLength(text) > maxMessageBytes) {
         throw Object.assign(tooLong(maxMessageBytes), { outcome: 'unknown' }); // the command has run
       }
       this.#send(text);
-    }).catch((/** @type {unknown} */ error) => this.#sendError(id, error)));
+    } catch (error) {
+      this.#sendError(id, error);
+    }
   }
 
   /** @param {Message} message */

@@ -149,7 +149,7 @@ function clearOptions(options) {
 function bindMethods(kv) {
   for (const name of Object.getOwnPropertyNames(Kv.prototype)) {
     if (name !== 'constructor') {
-      Object.defineProperty(kv, name, { value: kv[name].bind(kv), writable: true, configurable: true });
+      Object.defineProperty(kv, name, { value: Kv.prototype[name].bind(kv), writable: true, configurable: true });
     }
   }
 }
@@ -227,6 +227,10 @@ class Kv {
       linearizable: () => Kv.rawAccess(kv.#leading()),
       command: (words, options) => new Promise((resolve, reject) => {
         kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
+      }),
+      // Like command(), but a reply that is one short ASCII string may be a string, which is much cheaper than a Buffer.
+      relay: (words, options) => new Promise((resolve, reject) => {
+        kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES, 1);
       }),
       transaction: (commands, options) => kv.#streamLink(options).transact(commands),
       watch: (prefix, from, isBarrier) => kv.#watch(prefix, from, undefined, isBarrier),
@@ -732,9 +736,9 @@ class Kv {
     });
   }
 
-  #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
+  #command(words, options, resolve, reject, decode, op = Op.COMMAND, extra = 0) {
     const pieces = () => words.forEach((word) => this.#batch.piece(word));
-    this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
+    this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode, extra);
   }
 
   // A command that earlier releases do not have.

@@ -5,13 +5,17 @@ const { fromBase64, fromText, toBase64, toText } = require('./bytes.js');
 const { isUint8Array } = require('./types.js');
 
 const TEXT_MAX = 64 * 1024; // longer strings are sent in Base64, whose size does not depend on their content
-const NOT_TEXT = /\ufffd|[^\P{Cc}\t\n\r]/u; // invalid UTF-8, or a control character, which takes six bytes in JSON
+// U+FFFD, which stands for invalid UTF-8, or a control character, which takes six bytes in JSON.
+const NOT_TEXT = /[^\t\n\r -~\xa0-\ufffc\ufffe\uffff]/;
 
 /**
  * @param {unknown} value
  * @returns {unknown}
  */
 function toWire(value) {
+  if (typeof value === 'string') {
+    return value.length > TEXT_MAX || NOT_TEXT.test(value) ? { base64: toBase64(fromText(value)) } : value;
+  }
   if (isUint8Array(value)) {
     const text = value.length <= TEXT_MAX ? toText(value) : undefined;
     return text === undefined || NOT_TEXT.test(text) ? { base64: toBase64(value) } : text;

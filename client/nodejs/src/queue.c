@@ -83,13 +83,13 @@ static bool is_ok(const ikv_value *value) {
     return value->type == IKV_STATUS && value->size == 2 && memcmp(value->data, "OK", 2) == 0;
 }
 
-void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool wants_bytes) {
+void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, enum string_form form) {
     uint32_t resends = reply != NULL ? ikv_reply_resends(reply) : 0;
     bool failed = reply == NULL || ikv_reply_error(reply) != IKV_OK;
     const ikv_value *value = failed ? NULL : ikv_reply_value(reply);
     bool is_string = value != NULL && value->type == IKV_STRING;
-    bool short_text = is_string && !wants_bytes && value->size <= QUEUE_TEXT_VALUE_MAX &&
-                      is_ascii(value->data, value->size);
+    bool short_text = is_string && form != STRINGS_AS_BYTES &&
+                      value->size <= QUEUE_TEXT_VALUE_MAX && is_ascii(value->data, value->size);
     (void)pthread_mutex_lock(&queue->lock);
     if (resends > 0)
         push_resent(&queue->pending, id, resends);
@@ -105,7 +105,7 @@ void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool w
     } else if (value->type == IKV_NIL || is_ok(value)) {
         record->kind = value->type == IKV_NIL ? RECORD_NIL : RECORD_STATUS;
     } else {
-        keep_reply(record, wants_bytes ? RECORD_BYTES : RECORD_REPLY, reply);
+        keep_reply(record, form == STRINGS_AS_TEXT ? RECORD_REPLY : RECORD_BYTES, reply);
     }
     (void)pthread_mutex_unlock(&queue->lock);
 }

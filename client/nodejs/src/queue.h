@@ -70,12 +70,19 @@ struct event_share {
 /* ASCII values up to this size are copied into the shared text buffer. */
 #define QUEUE_TEXT_VALUE_MAX 16384
 
+/* How the strings of a reply reach JavaScript. */
+enum string_form {
+    STRINGS_AS_TEXT,
+    STRINGS_AS_BYTES,
+    STRINGS_EXACT /* as bytes, except that a reply of one short ASCII string is text */
+};
+
 void queue_init(struct queue *queue);
 void queue_destroy(struct queue *queue);
 
 /* Queues a reply from its callback, and takes ownership of it if necessary. Aborts if out of
  * memory, because a lost reply would leave its caller waiting forever. */
-void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool wants_bytes);
+void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, enum string_form form);
 
 /* Queues a copy of the event. Returns false if the event was dropped. */
 bool queue_push_event(struct queue *queue, uint32_t id, struct event_share *share,

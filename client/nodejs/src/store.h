@@ -81,8 +81,10 @@ enum operation {
     OP_COMMAND = 16,
     OP_NODE_COMMAND = 17,
     OP_TRANSACTION = 18,
-    OP_GET_BYTES = 19,    /* GET whose value becomes a Buffer */
-    OP_COMMAND_BYTES = 20 /* COMMAND whose strings become Buffers, even inside arrays */
+    OP_GET_BYTES = 19, /* GET whose value becomes a Buffer */
+    /* COMMAND whose strings become Buffers, even inside arrays. FIELD_EXTRA = 1 selects
+     * STRINGS_EXACT instead. */
+    OP_COMMAND_BYTES = 20
 };
 
 /* JavaScript describes each operation with FIELDS doubles, and appends its bytes to a shared arena.

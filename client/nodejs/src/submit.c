@@ -63,12 +63,17 @@ static struct request *request_of(struct store *store, uint32_t id) {
 
 static void on_reply(void *data, ikv_reply *reply) {
     struct request *request = data;
-    queue_push_reply(&request->store->queue, request->id, reply, false);
+    queue_push_reply(&request->store->queue, request->id, reply, STRINGS_AS_TEXT);
 }
 
 static void on_binary_reply(void *data, ikv_reply *reply) {
     struct request *request = data;
-    queue_push_reply(&request->store->queue, request->id, reply, true);
+    queue_push_reply(&request->store->queue, request->id, reply, STRINGS_AS_BYTES);
+}
+
+static void on_exact_reply(void *data, ikv_reply *reply) {
+    struct request *request = data;
+    queue_push_reply(&request->store->queue, request->id, reply, STRINGS_EXACT);
 }
 
 /* Parses a 64-bit integer. It is passed as decimal text because a JavaScript number cannot hold
@@ -128,9 +133,10 @@ static int submit_node_command(struct store *store, size_t n, const ikv_bytes *a
                                   request);
 }
 
-static int submit_with_args(struct store *store, ikv_project *project, enum operation operation,
-                            size_t n, uint32_t timeout_ms, struct arena *arena,
-                            struct request *request) {
+static int submit_with_args(struct store *store, ikv_project *project, const double *fields,
+                            uint32_t timeout_ms, struct arena *arena, struct request *request) {
+    int operation = (int)fields[FIELD_OP];
+    size_t n = (size_t)fields[FIELD_SIZE];
     size_t total = operation == OP_SET_MANY ? 2 * n : n;
     ikv_bytes *args = arena_take_args(arena, total);
     if (args == NULL)
@@ -149,7 +155,9 @@ static int submit_with_args(struct store *store, ikv_project *project, enum oper
     else if (operation == OP_COMMAND)
         error = ikv_command_async(project, n, args, timeout_ms, on_reply, request);
     else if (operation == OP_COMMAND_BYTES)
-        error = ikv_command_async(project, n, args, timeout_ms, on_binary_reply, request);
+        error =
+            ikv_command_async(project, n, args, timeout_ms,
+                              fields[FIELD_EXTRA] != 0 ? on_exact_reply : on_binary_reply, request);
     free(args);
     return error;
 }
@@ -219,8 +227,7 @@ static int submit_one(struct store *store, const double *fields, struct arena *a
                     operation == OP_NODE_COMMAND ||
                     (operation >= OP_GET_MANY && operation <= OP_DELETE_MANY);
     if (has_args)
-        return submit_with_args(store, project, (enum operation)operation,
-                                (size_t)fields[FIELD_SIZE], timeout_ms, arena, request);
+        return submit_with_args(store, project, fields, timeout_ms, arena, request);
     ikv_bytes key = arena_take(arena, fields[FIELD_SIZE]);
     ikv_bytes value = arena_take(arena, fields[FIELD_VALUE]);
     if (arena->broken)

@@ -9,6 +9,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { MessageChannel } from 'node:worker_threads';
 import { serveKv } from 'invoke-kv/host';
 import worker from '../examples/worker/host.js';
 import { samples } from './contract/samples.mjs';
@@ -47,6 +48,26 @@ function startGuest(context, kv) {
 test('a guest has no network', { skip: launcher.length === 0 && 'needs network namespaces' }, async (context) => {
   const { run } = startGuest(context, store.project(projectName()));
   assert.deepEqual(await run("() => require('node:os').networkInterfaces()"), {});
+});
+
+test('a value has the same form in a reply, whether the addon delivers it as text or as bytes', async (context) => {
+  const kv = store.project(projectName());
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  serveKv(kv, port1);
+  const ask = async (message) => {
+    port2.postMessage({ invokeKv: JSON.stringify(message) });
+    return JSON.parse((await once(port2, 'message'))[0].invokeKv).value;
+  };
+  await ask({ type: 'hello', version: 1 });
+  const texts = ['', 'OK', 'a"\n', 'é', 'x'.repeat(20000)];
+  for (const value of [...texts, '\0', '\x7f', Buffer.of(97, 255), 'x'.repeat(70000)]) {
+    const word = typeof value === 'string' && texts.includes(value) ? value : { base64: Buffer.from(value).toString('base64') };
+    await ask({ type: 'command', id: 1, words: ['SET', 'k', word] });
+    assert.deepEqual(await kv.getBytes('k'), Buffer.from(value));
+    assert.deepEqual(await ask({ type: 'command', id: 1, words: ['GET', 'k'] }), word);
+    assert.deepEqual(await ask({ type: 'command', id: 1, words: ['MGET', 'k'] }), [word]);
+  }
 });
 
 test('fifty concurrent increments give 50 while the leader is killed', async (context) => {

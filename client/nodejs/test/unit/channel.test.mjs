@@ -75,6 +75,17 @@ test('protocol violations end the session', async () => {
   assert.equal((await deaf.session.closed).message, 'the sandbox has left too many replies unread');
 });
 
+test('an ID stays in use after later requests, until its own request ends', async () => {
+  for (const holder of [{ type: 'watch' }, { type: 'track', key: 'a', value: 'b' }, { type: 'turn', key: 'a' }]) {
+    const { send, session } = rawGuest();
+    const request = { type: 'command', words: ['GET', 'a'] };
+    await send({ ...holder, id: -5 }, { ...request, id: 7 });
+    assert.deepEqual(await send({ ...request, id: 7 }), [{ type: 'result', id: 7, value: null }]);
+    await send({ ...request, id: -5 });
+    assert.equal((await session.closed).code, 'PROTOCOL');
+  }
+});
+
 test('random requests in random fragments each get one reply', async () => {
   let seed = 1;
   const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
