@@ -20,7 +20,7 @@ const TIMER_MAX_MS = 86400000;
 const ENVELOPE_BYTES = 64; // for the ID and the timeout
 const GRACE_MS = 5000; // the host reports timeouts itself, so the guest gives up only on a host that stays silent
 const DRAIN_MS = 30000; // a call can depend on the guest's own code, such as the source of a stream, which may never finish
-const RETURN_MICROTASKS = 32; // more than any method needs to pass on the outcome of its last request
+const RETURN_MICROTASKS = 32; // enough for the outcome of a request to pass through its method and the caller's wrappers
 const READS = new Set(/** @type {number[]} */ ([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.LIST, Op.TTL, Op.USAGE]));
 const EVENT_TYPES = new Map(Object.entries(EventType).map(([name, number]) => [name.toLowerCase(), number]));
 
@@ -308,9 +308,9 @@ class GuestLink extends CommandLink {
     // Requests have their own timeouts, which may be longer than the limit.
     const requests = [...this.#sent.values(), ...this.#queued.values()].filter((call) => !call.isAbandoned);
     await Promise.all([...requests.map(settled), drain.running > 0 && !this.closed && this.#awaitCalls(drain)]);
-    // A call whose last request has just ended still has to return. A timer cannot wait for that, because a sandbox may
-    // have none after the end of its session.
-    for (let i = 0; i < RETURN_MICROTASKS && drain.running > 0; i++) {
+    // A call whose last request has just ended still has to return, and its caller may then log a failure or send a
+    // write. A timer cannot wait for that, because a sandbox may have none after the end of its session.
+    for (let i = 0; i < RETURN_MICROTASKS; i++) {
       await undefined;
     }
     drains.delete(drain);

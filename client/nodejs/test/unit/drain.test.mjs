@@ -60,6 +60,17 @@ for (const [name, start] of Object.entries(CALLS)) {
   });
 }
 
+test('drain() returns after the callers of its calls have continued', async () => {
+  const { guest, kv } = await pair();
+  const read = async (key) => guest.get(key);
+  const readNumber = async (key) => (await read(key)) ?? 0;
+  const readHits = async () => readNumber('hits');
+  const counted = readHits().then((hits) => guest.set('hits', hits + 1)).catch(({ code }) => code);
+  void guest.drain().then(guest.close);
+  await advance(1000);
+  assert.deepEqual([await counted, await kv.get('hits')], ['UNKNOWN_OUTCOME', 1]);
+});
+
 test('drain() gives up on a call that never finishes', async () => {
   const { guest, session } = await pair();
   void guest.update('a', never);
