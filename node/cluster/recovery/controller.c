@@ -129,6 +129,18 @@ static bool is_changing(const struct census *census, unsigned shard, bool has_qu
     return offered > 0 && offered >= needed;
 }
 
+/* Whether the shard has no replica yet, and a parent with a quorum is about to create it. */
+static bool awaits_parent(const struct census *census, unsigned shard) {
+    const struct split *split = slot_map_find_split(census->slots, shard);
+    for (unsigned i = 0; i < census->n && split != NULL; i++) {
+        if (is_intact(shard_at(census->nodes[i], shard)) ||
+            shard_at(census->nodes[i], split->parent)->replica.applied >= split->index) {
+            return false;
+        }
+    }
+    return split != NULL && assess_shard(census, split->parent).can_heal;
+}
+
 /* --- nodes ------------------------------------------------------------------------------------ */
 
 static bool has_link(const struct inventory *from, uint32_t to) {
@@ -539,7 +551,7 @@ static enum error_code decide_shard(const struct census *census, unsigned number
      * add an entry to the log, and so change the plan. */
     bool awaits_election = discarder != NULL && consent.allows_discard && assessment.has_quorum &&
                            !assessment.has_leader;
-    if (assessment.can_heal || awaits_election ||
+    if (assessment.can_heal || awaits_election || awaits_parent(census, number) ||
         is_changing(census, number, assessment.has_quorum)) {
         return REFUSE(error, REASON_RECOVERY_UNSETTLED, .shard = number);
     }

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "node/cluster/join/restore_base.h"
 #include "node/cluster/recovery/executor.h"
+#include "node/cluster/recovery/log_scanner.h"
 #include "node/cluster/recovery/verifier.h"
 #include "node/disk/removal.h"
 #include "node/machine/codec/project_name.h"
@@ -32,6 +33,7 @@ struct participant {
     struct splitter *splitter;
     struct fences *fences;
     const struct disk_monitor *disk;
+    struct log_scanner *scanner;
     struct verifier *verifier;
     struct executor *executor;
     uint64_t promised_ballot; /* the highest ballot */
@@ -53,6 +55,7 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
                                         .splitter = splitter,
                                         .fences = fences,
                                         .disk = disk,
+                                        .scanner = log_scanner_new(local, shards, splitter),
                                         .verifier = verifier_new(local, shards),
                                         .executor = executor_new(local, shards, registry)};
     return participant;
@@ -61,6 +64,7 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
 void participant_free(struct participant *participant) {
     executor_free(participant->executor);
     mem_free(participant->verifier);
+    mem_free(participant->scanner);
     mem_free(participant);
 }
 
@@ -234,6 +238,11 @@ struct inventory *participant_answer(struct participant *participant, const stru
     bool is_enforced = fences_are_enforced(participant->fences);
     bool can_explain = fences_lack_space(participant->fences);
     if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
+        return NULL;
+    }
+    /* The coordinator repeats the survey, and makes no plan until this node has answered. */
+    if (survey->kind < SURVEY_RECOVER && participant_has_data(participant) &&
+        !log_scanner_catch_up(participant->scanner)) {
         return NULL;
     }
     if (is_enforced && survey->kind == SURVEY_FENCE &&

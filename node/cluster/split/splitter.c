@@ -125,6 +125,12 @@ static void open_children(struct splitter *splitter) {
     }
 }
 
+void splitter_learn(struct splitter *splitter, const struct slot_map *list) {
+    if (slot_map_merge(splitter->slots, list)) {
+        open_children(splitter);
+    }
+}
+
 bool splitter_record_split(struct splitter *splitter, unsigned child, uint64_t index) {
     const struct split *known = slot_map_find_split(splitter->slots, child);
     if (known != NULL && known->index == 0 && index != 0 && !splitter->local->is_closing) {
@@ -147,8 +153,8 @@ bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice lis
     if (!slot_map_decode(list, &learned)) {
         return false;
     }
-    if (splitter->local->is_started && slot_map_merge(splitter->slots, &learned)) {
-        open_children(splitter);
+    if (splitter->local->is_started) {
+        splitter_learn(splitter, &learned);
     }
     if (learned.n_bootstrap_shards == splitter->slots->n_bootstrap_shards &&
         slot_map_steps(&learned) < slot_map_steps(splitter->slots)) {
@@ -177,13 +183,14 @@ void splitter_on_shard_event(struct splitter *splitter, unsigned shard) {
     if (splitter->local->is_closing || !shard_take_new_slots(replica, &learned)) {
         return;
     }
-    if (slot_map_merge(splitter->slots, &learned)) {
-        open_children(splitter);
+    splitter_learn(splitter, &learned);
+    /* A replica that catches up can pass several splits between two calls. */
+    for (unsigned child = learned.n_bootstrap_shards; child < slot_map_shards(&learned); child++) {
+        if (slot_map_find_split(&learned, child)->parent == shard) {
+            shard_set_add(&splitter->pending, child);
+        }
     }
     const struct split *last = slot_map_find_split(&learned, slot_map_newest(&learned));
-    if (last != NULL && last->parent == shard && last->index != 0) {
-        shard_set_add(&splitter->pending, slot_map_newest(&learned));
-    }
     if (shard == 0 && last != NULL && last->is_settled) {
         shard_flush(replica);
     }

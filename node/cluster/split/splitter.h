@@ -18,6 +18,8 @@ enum error_code splitter_open(struct splitter *splitter, struct error *error);
 /* Call this before anything else handles the replica's events. */
 void splitter_on_shard_event(struct splitter *splitter, unsigned shard);
 void splitter_start_children(struct splitter *splitter);
+/* Adopts the splits of a list that this node does not know yet. */
+void splitter_learn(struct splitter *splitter, const struct slot_map *list);
 /* Records that a split has happened. Returns false if this node does not know its plan yet. */
 bool splitter_record_split(struct splitter *splitter, unsigned child, uint64_t index);
 /* Sends the list of splits to a follower that gets no snapshot because of a split. The child may

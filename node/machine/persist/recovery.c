@@ -127,6 +127,26 @@ enum error_code machine_build_recovered(const struct machine_options *options, b
 
 /* --- describing a copy ------------------------------------------------------------------------ */
 
+void machine_merge_listed_splits(struct slice payload, struct slot_map *slots) {
+    struct command_batch batch;
+    if (command_batch_decode(payload, &batch, NULL) != ERROR_NONE) {
+        return;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        struct slice bytes = command_batch_next_bytes(&batch);
+        struct command command;
+        if ((command_is(bytes, COMMAND_SPLIT) || command_is(bytes, COMMAND_NOTE_SPLIT)) &&
+            command_decode(bytes, &command, NULL) == ERROR_NONE) {
+            struct reader args = reader_make(command.args);
+            struct slot_map listed;
+            if (slot_map_decode(command_next_arg(&args), &listed)) {
+                (void)slot_map_merge(slots, &listed);
+                slot_map_free(&listed);
+            }
+        }
+    }
+}
+
 /* Returns SQLite's result code. The caller closes the database in any case. */
 static int open_query(struct database *database, const char *path, const char *sql,
                       sqlite3_stmt **query) {

@@ -41,6 +41,10 @@ enum error_code machine_copy_staged(const struct machine_options *options, const
 enum error_code machine_build_recovered(const struct machine_options *options, bool is_empty,
                                         const struct recovery_point *point, struct error *error);
 
+/* Merges the lists of splits that a log entry's commands carry into `slots`. The new split of a
+ * SPLIT command counts as planned. An invalid command is ignored. */
+void machine_merge_listed_splits(struct slice payload, struct slot_map *slots);
+
 /* These two read a database, which may be in use, as of its last flush and without verifying it.
  * The first sets only the applied index and term, the clock, the number of keys, and the index of
  * the configuration if there is one. */

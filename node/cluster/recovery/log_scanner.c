@@ -1,0 +1,103 @@
+#include "node/cluster/recovery/log_scanner.h"
+
+#include <inttypes.h>
+
+#include "base/mem.h"
+#include "node/machine/persist/recovery.h"
+#include "node/process/logging.h"
+
+enum { READ_ENTRIES = 4096, READ_BYTES = 1 << 20 };
+
+struct log_scanner {
+    const struct local_node *local;
+    struct shards *shards;
+    struct splitter *splitter;
+    bool is_reading;
+    unsigned reading_shard;
+    struct log_position scanned[LIMIT_SHARDS]; /* the last entry that was examined */
+};
+
+struct log_scanner *log_scanner_new(const struct local_node *local, struct shards *shards,
+                                    struct splitter *splitter) {
+    struct log_scanner *scanner = mem_zalloc(1, sizeof *scanner);
+    scanner->local = local;
+    scanner->shards = shards;
+    scanner->splitter = splitter;
+    return scanner;
+}
+
+static struct log_position position_at(const struct log *log, unsigned shard, uint64_t index) {
+    struct log_position position = {.index = index};
+    enum log_entry_kind kind;
+    return log_lookup(log, shard, index, &position.term, &kind) ? position
+                                                                : (struct log_position){0};
+}
+
+/* The scan starts again if a new leader has replaced the entries that it has examined. */
+static uint64_t next_index(const struct log_scanner *scanner, unsigned shard) {
+    const struct log *log = shards_log(scanner->shards);
+    const struct log_position scanned = scanner->scanned[shard];
+    uint64_t known = shards_get(scanner->shards, shard)->state.applied_index;
+    if (scanned.index > known && position_at(log, shard, scanned.index).term == scanned.term) {
+        known = scanned.index;
+    }
+    uint64_t first = log_state(log, shard).first;
+    return known >= first ? known + 1 : first;
+}
+
+/* Takes over the entry's reference. */
+static void examine(struct log_scanner *scanner, unsigned shard, uint64_t index,
+                    struct log_entry entry) {
+    struct slot_map listed = {.n_bootstrap_shards = scanner->local->config->shards};
+    if (entry.kind == LOG_ENTRY_COMMAND && !scanner->local->is_stopping) {
+        machine_merge_listed_splits(payload_slice(entry.payload), &listed);
+        splitter_learn(scanner->splitter, &listed);
+    }
+    scanner->scanned[shard] = (struct log_position){index, entry.term};
+    slot_map_free(&listed);
+    payload_unref(entry.payload);
+}
+
+static void on_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
+                    unsigned n) {
+    struct log_scanner *scanner = data;
+    const struct log *log = shards_log(scanner->shards);
+    unsigned shard = scanner->reading_shard;
+    scanner->is_reading = false;
+    for (unsigned i = 0; i < n; i++) {
+        examine(scanner, shard, first + i, entries[i]);
+    }
+    /* A recovery cannot apply this log either, and must remain possible from other copies. */
+    if (code == ERROR_CORRUPT) {
+        say_warn("ignoring the unreadable end of a log", "shard=%u index=%" PRIu64, shard, first);
+        scanner->scanned[shard] = position_at(log, shard, log_state(log, shard).last);
+    }
+    if (n > 0 && !scanner->local->is_stopping) {
+        (void)log_scanner_catch_up(scanner);
+    }
+}
+
+/* New entries are cached, so the scan reaches the end even of a log that keeps growing. */
+static void scan_shard(struct log_scanner *scanner, unsigned shard) {
+    struct log *log = shards_log(scanner->shards);
+    uint64_t index = next_index(scanner, shard);
+    uint64_t end = log_state(log, shard).last + 1;
+    for (struct log_entry entry; index < end && log_cached(log, shard, index, &entry); index++) {
+        examine(scanner, shard, index, entry);
+    }
+    if (index < end) {
+        scanner->is_reading = true;
+        scanner->reading_shard = shard;
+        log_read(log, shard, index,
+                 end - index < READ_ENTRIES ? (unsigned)(end - index) : READ_ENTRIES, READ_BYTES,
+                 on_read, scanner);
+    }
+}
+
+bool log_scanner_catch_up(struct log_scanner *scanner) {
+    for (unsigned i = 0; i < shards_count(scanner->shards) && !scanner->is_reading; i++) {
+        splitter_on_shard_event(scanner->splitter, i); /* for the entries that were just applied */
+        scan_shard(scanner, i);
+    }
+    return !scanner->is_reading;
+}
