@@ -272,6 +272,19 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a recovery trusts a replica that it has not verified",
         "scenario/avoids_a_damaged_candidate", "node/cluster/recovery/verifier.c",
         "shard->replica.applied == 0 ||", "shard->replica.applied > 0 ||"),
+    "recovery-misses-split": (
+        "a recovery is planned without the splits that only unapplied entries list",
+        "scenario/quorum_loss_finds", "node/cluster/recovery/log_scanner.c",
+        "        splitter_learn(scanner->splitter, &listed);\n", ""),
+    "only-newest-child-opens": (
+        "a parent that passes several splits at once opens only the newest child",
+        "scenario/behind_a_later_split", "node/cluster/split/splitter.c",
+        "child)->parent == shard) {",
+        "child)->parent == shard && child == slot_map_newest(&learned)) {"),
+    "recovery-empties-new-child": (
+        "a plan offers to empty a child that its parent is about to create",
+        "scenario/will_create_its_child", "node/cluster/recovery/controller.c",
+        "awaits_parent(census, number) ||", "(awaits_parent(census, number) && false) ||"),
     "replaced-learner-stays": (
         "a follower ends the replacement of a learner whose old data directory is still a member",
         "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",

@@ -7,6 +7,7 @@
 
 #include "node/server/server_internal.h"
 #include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/faults/resets.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/workloads/counters.h"
@@ -29,6 +30,10 @@ static struct history {
     bool is_recovered; /* since the counters were last checked */
 } histories[SIM_SHARDS];
 
+static bool has_survived[LOSS_PROJECTS + 1]; /* the latest loss; see slot_of_project() */
+static bool is_journal_emptied;
+static uint64_t stalled;
+static uint64_t heard_shards; /* by the stalled nodes */
 static uint64_t lost;
 static bool is_fenced;
 static bool are_wiped; /* The lost nodes are running with empty disks. */
@@ -185,12 +190,17 @@ static bool read_counter(unsigned node, unsigned project, uint64_t *value) {
     return *value > 0 || strcmp(reply, "nil") == 0;
 }
 
+/* Project number LOSS_PROJECTS is the journal's. */
+static unsigned slot_of_project(unsigned project) {
+    char name[16];
+    snprintf(name, sizeof name, "p%u", project);
+    return slot_of(slice_of(project < LOSS_PROJECTS ? name : JOURNAL_PROJECT));
+}
+
 /* Whether the project's shard, or the one that it was split from, has been recovered. */
 static bool may_have_lost(unsigned node, unsigned project) {
     const struct slot_map *slots = shards_slots(cluster_node(node)->server->shards);
-    char name[16];
-    snprintf(name, sizeof name, "p%u", project);
-    unsigned shard = slot_map_owner(slots, slot_of(slice_of(name)));
+    unsigned shard = slot_map_owner(slots, slot_of_project(project));
     while (!histories[shard].is_recovered && slot_map_find_split(slots, shard) != NULL) {
         shard = slot_map_find_split(slots, shard)->parent;
     }
@@ -218,6 +228,83 @@ void loss_check_counters(void) {
 
 /* ---- the operator ---- */
 
+static bool is_unheard(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return (stalled >> to & 1) != 0 &&
+           (message->type != PEER_MESSAGE_APPEND || (heard_shards >> message->group & 1) == 0);
+}
+
+void loss_stall(uint64_t nodes, uint64_t shards) {
+    stalled = nodes;
+    heard_shards = shards;
+    lose_messages(is_unheard);
+    EACH_NODE(id) {
+        if ((stalled >> id & 1) != 0) {
+            hold_entries(cluster_node(id), true);
+        }
+    }
+}
+
+void loss_restart_stalled(void) {
+    EACH_NODE(id) {
+        if ((stalled >> id & 1) != 0) {
+            node_kill(cluster_node(id), false);
+            node_start(cluster_node(id));
+        }
+    }
+    stalled = 0;
+    lose_messages(NULL);
+}
+
+/* A parent has the slots of its child until it applies the split. */
+static bool has_slot(struct shards *shards, unsigned slot) {
+    const struct slot_map *slots = shards_slots(shards);
+    uint64_t until = UINT64_MAX;
+    for (unsigned k = slot_map_owner(slots, slot);;) {
+        const struct shard *shard = shards_get(shards, k);
+        const struct split *split = slot_map_find_split(slots, k);
+        bool has_it = shard->state.applied_index > 0 && shard->state.applied_index < until &&
+                      !shard->is_replacing && !shard_is_quarantined(shard);
+        if (has_it || split == NULL) {
+            return has_it;
+        }
+        until = split->index;
+        k = split->parent;
+    }
+}
+
+static void note_surviving_projects(void) {
+    for (unsigned i = 0; i <= LOSS_PROJECTS; i++) {
+        has_survived[i] = false;
+        EACH_NODE(id) {
+            has_survived[i] |= !is_lost(id) && is_running(id) &&
+                               has_slot(cluster_node(id)->server->shards, slot_of_project(i));
+        }
+    }
+}
+
+/* A plan may empty only the shards whose projects were on no survivor. */
+static void check_emptied_projects(unsigned node, const char *plan) {
+    const struct slot_map *slots = shards_slots(cluster_node(node)->server->shards);
+    for (unsigned i = 0; i <= LOSS_PROJECTS; i++) {
+        char step[48];
+        unsigned shard = slot_map_owner(slots, slot_of_project(i));
+        snprintf(step, sizeof step, "[shard, %u, source, empty", shard);
+        if (strstr(plan, step) == NULL) {
+            continue;
+        }
+        if (has_survived[i]) {
+            sim_fail("DATA-LOST shard %u has no copy, although a survivor had the data of slot %u",
+                     shard, slot_of_project(i));
+        }
+        if (i < LOSS_PROJECTS) {
+            counters[i].replicated = 0;
+        } else {
+            is_journal_emptied = true;
+        }
+    }
+}
+
 void loss_kill(uint64_t nodes) {
     lost |= nodes;
     EACH_NODE(id) {
@@ -226,6 +313,7 @@ void loss_kill(uint64_t nodes) {
         }
     }
     partition_network(0);
+    note_surviving_projects();
 }
 
 static const char *poll_node(unsigned node, const char *word, const char *pending) {
@@ -288,11 +376,9 @@ void loss_recover(unsigned crashes) {
         }
         EXPECT(attempt < crashes + 4);
         if (strstr(plan, "source, empty") != NULL) {
+            check_emptied_projects(node, plan);
             EXPECT(cluster_options()->replicas > 0 && __builtin_popcountll(lost) >= 3);
             cover("plans with an empty shard");
-            for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
-                counters[i].replicated = 0;
-            }
         }
         EXPECT(text_starts_with(loss_confirm(node, plan), "OK"));
         if (attempt < crashes) {
@@ -423,6 +509,22 @@ static void lead_up_to_loss(uint64_t victims) {
     run_for_ms(kernel_random(5));
 }
 
+/* Leaves splits of which the survivors know only through entries that they have not applied. */
+static void split_behind_survivors(uint64_t victims) {
+    unsigned gateway = (unsigned)__builtin_ctzll(victims);
+    unsigned n_shards = cluster_shards();
+    loss_stall(~victims, kernel_random(2) == 0 ? 1 : kernel_random(1U << n_shards));
+    run_for_ms(2500); /* The victims take over the shards that survivors have led. */
+    for (unsigned n = 1 + (unsigned)kernel_random(2); n > 0; n--) {
+        const char *reply =
+            call_node(gateway, "CLUSTER SPLIT %u", (unsigned)kernel_random(n_shards));
+        bool is_planned = strtoul(reply, NULL, 10) == n_shards;
+        cover_add("splits planned behind stalled survivors", is_planned);
+        n_shards += is_planned;
+        run_for_ms(100 + kernel_random(600));
+    }
+}
+
 uint64_t loss_run_random(void) {
     bool is_placed = kernel_random(2) == 0;
     unsigned voters = is_placed ? 4 + (unsigned)kernel_random(2) : 3 + (unsigned)kernel_random(3);
@@ -438,15 +540,22 @@ uint64_t loss_run_random(void) {
         journal_run(some_survivor(), 200);
         loss_write_everywhere();
         size_t replicated = journal_length();
-        lead_up_to_loss(victims);
+        /* Unless the victims are a majority, they can split only some placed shards alone. */
+        bool is_majority = 2 * (unsigned)__builtin_popcountll(victims) > voters;
+        if (kernel_random(is_majority ? 2 : 8) == 0) {
+            split_behind_survivors(victims);
+        } else {
+            lead_up_to_loss(victims);
+        }
         loss_kill(victims);
+        loss_restart_stalled();
         if (kernel_random(3) == 0) {
             loss_start_wiped(kernel_random(2) == 0);
         }
         loss_recover((unsigned)kernel_random(4));
         loss_check_counters();
-        bool may_be_empty = counters[0].replicated == 0;
-        journal_audit(some_survivor(), may_be_empty ? 0 : replicated);
+        journal_audit(some_survivor(), is_journal_emptied ? 0 : replicated);
+        is_journal_emptied = false;
         const struct server *server = cluster_node(some_survivor())->server;
         unsigned victim = (unsigned)__builtin_ctzll(victims);
         /* With placement, every shard may have kept its quorum, so that nobody was fenced. */

@@ -18,6 +18,10 @@ void loss_check_counters(void);
 
 /* Sets of nodes are bit masks, as in partition_network(). */
 void loss_kill(uint64_t nodes);
+/* From now on, the nodes apply no entry, and receive only the entries of the shards in the mask. */
+void loss_stall(uint64_t nodes, uint64_t shards);
+/* Restarts the stalled nodes, which then cannot tell which of those entries are committed. */
+void loss_restart_stalled(void);
 /* Whether the survivors reach each other, and have noticed that the other nodes are gone. */
 bool loss_survivors_are_connected(void);
 /* Returns the reply to CLUSTER RECOVER PLAN once the node is no longer busy. */

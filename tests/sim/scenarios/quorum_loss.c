@@ -2,6 +2,7 @@
 #include "tests/sim/faults/quorum_loss.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "node/server/server_internal.h"
@@ -195,12 +196,12 @@ static bool starves_node_1(unsigned from, unsigned to, const struct peer_message
     return to == 1 && (starved_from == 0 ? message->group == 0 : message->group >= starved_from);
 }
 
-static void expect_each_project_once(void) {
+static void expect_each_project_once(unsigned n_shards) {
     uint64_t projects = 0;
     for (unsigned k = 0; k < cluster_shards(); k++) {
         projects += shards_get(leader_of(k)->server->shards, k)->state.projects;
     }
-    EXPECT(cluster_shards() == 3 && projects == LOSS_PROJECTS);
+    EXPECT(cluster_shards() == n_shards && projects == LOSS_PROJECTS);
 }
 
 /* With seed 1, shard 0 has missed the split. Otherwise the parent has, and the child has no copy.
@@ -217,7 +218,7 @@ SCENARIO_SEEDS(quorum_loss_repairs_a_shard_that_missed_a_split, 3) {
     lose_messages(NULL);
     EXPECT(has(loss_plan(1), starved_from == 0 ? "2, source, replica" : "2, source, parent"));
     recover_and_replace(scenario_seed() == 3 ? 4 : 0);
-    expect_each_project_once();
+    expect_each_project_once(3);
 }
 
 static bool hides_commit(unsigned from, unsigned to, const struct peer_message *message) {
@@ -237,7 +238,103 @@ SCENARIO(quorum_loss_completes_a_split_at_the_end_of_the_log) {
     loss_kill(NODES_2_3);
     lose_messages(NULL);
     recover_and_replace(0);
-    expect_each_project_once();
+    expect_each_project_once(3);
+}
+
+static void start_led_by_node_2(unsigned n_shards) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = n_shards});
+    for (unsigned k = 0; k < n_shards; k++) {
+        lead_from(2, k);
+    }
+}
+
+static void split_through_node_2(unsigned parent, unsigned child) {
+    EXPECT(strtoul(call_node(2, "CLUSTER SPLIT %u", parent), NULL, 10) == child);
+    run_for_ms(1000);
+}
+
+static uint64_t last_heard_index;
+
+static bool ends_root_log(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == 1 && (message->type != PEER_MESSAGE_APPEND || message->group != 0 ||
+                       group_last_index(group_of(cluster_node(1), 0)) >= last_heard_index);
+}
+
+/* The survivor has applied the plan for the split, but not the entry that reports its index. */
+SCENARIO_SEEDS(quorum_loss_finds_a_split_in_the_last_entry_of_shard_0, 2) {
+    start_led_by_node_2(2);
+    last_heard_index = group_last_index(group_of(cluster_node(2), 0)) + 2;
+    lose_messages(ends_root_log);
+    split_through_node_2(1, 2);
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    EXPECT(shards_count(cluster_node(1)->server->shards) == 2);
+    recover_and_replace(4 * (scenario_seed() - 1));
+    expect_each_project_once(3);
+}
+
+/* Shard 1 splits, then its child, and then shard 2. Each seed gives the survivor the entries of
+ * other shards. Those of shard 2 reveal the first two splits only through the third one's list. */
+SCENARIO_SEEDS(quorum_loss_finds_nested_splits_in_unapplied_entries, 8) {
+    static const uint64_t heard[] = {1, 4, 1 | 2, 2 | 4};
+    start_led_by_node_2(3);
+    loss_stall(NODE_1, heard[scenario_seed() % 4]);
+    split_through_node_2(1, 3);
+    split_through_node_2(3, 4);
+    split_through_node_2(2, 5);
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    recover_and_replace(scenario_seed() > 4 ? 3 : 0);
+    expect_each_project_once(6);
+}
+
+static uint64_t root_split_index;
+
+static bool applies_root_split(const struct job *job) {
+    return job->kind == JOB_APPLY && job->shard == 0 &&
+           job->apply.entries[0].index >= root_split_index;
+}
+
+/* The recovery applies the split of shard 0 together with the news of the next split. */
+SCENARIO_SEEDS(quorum_loss_opens_the_child_of_shard_0_behind_a_later_split, 3) {
+    start_led_by_node_2(2);
+    loss_stall(NODE_1, 1);
+    split_through_node_2(0, 2);
+    split_through_node_2(1, 3);
+    root_split_index = slot_map_find_split(shards_slots(cluster_node(2)->server->shards), 2)->index;
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+    hold_selected_jobs(cluster_node(1), applies_root_split);
+    EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
+    run_for_ms(2000);
+    hold_selected_jobs(cluster_node(1), NULL);
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
+    recover_and_replace(0);
+    expect_each_project_once(4);
+}
+
+static bool is_of_initial_shard(const struct job *job) {
+    return job->shard <= 1;
+}
+
+/* Both shards keep their quorum, but only the lost node has applied the split. */
+SCENARIO(quorum_loss_waits_for_a_parent_that_will_create_its_child) {
+    start_led_by_node_2(2);
+    hold_selected_jobs(cluster_node(1), is_of_initial_shard);
+    hold_selected_jobs(cluster_node(3), is_of_initial_shard);
+    split_through_node_2(1, 2);
+    loss_kill(bit(cluster_node(2)));
+    for (unsigned i = 0; i < 100; i++) {
+        run_for_ms(100);
+        EXPECT(text_starts_with(call_node(1, "CLUSTER RECOVER PLAN ALLOWEMPTY"), "BUSY"));
+    }
+    hold_selected_jobs(cluster_node(1), NULL);
+    hold_selected_jobs(cluster_node(3), NULL);
+    run_for_ms(3000);
+    EXPECT(has(loss_plan(1), "[quorum_intact]"));
+    loss_check_counters();
 }
 
 SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
