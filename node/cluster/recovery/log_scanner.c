@@ -6,7 +6,7 @@
 #include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 
-enum { READ_ENTRIES = 4096, READ_BYTES = 1 << 20 };
+enum { READ_ENTRIES = 4096, READ_BYTES = 1 << 20, WARN_EVERY_MS = 10000 };
 
 struct log_scanner {
     const struct local_node *local;
@@ -14,6 +14,7 @@ struct log_scanner {
     struct splitter *splitter;
     bool is_reading;
     unsigned reading_shard;
+    uint64_t warned_ms;
     struct log_position scanned[LIMIT_SHARDS]; /* the last entry that was examined */
 };
 
@@ -71,6 +72,12 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
     if (code == ERROR_CORRUPT) {
         say_warn("ignoring the unreadable end of a log", "shard=%u index=%" PRIu64, shard, first);
         scanner->scanned[shard] = position_at(log, shard, log_state(log, shard).last);
+    }
+    /* The error may be temporary, and the entries may list a split, so the next survey retries. */
+    if (code == ERROR_IO && local_log_is_due(&scanner->warned_ms, WARN_EVERY_MS)) {
+        say_warn("cannot read the log for a recovery; retrying",
+                 "shard=%u index=%" PRIu64 " detail=%s", shard, first,
+                 "the plan waits for this node; if its disk has failed, stop the node");
     }
     if (n > 0 && !scanner->local->is_stopping) {
         (void)log_scanner_catch_up(scanner);
