@@ -17,7 +17,7 @@
 #include "tests/sim/platform/vfs.h"
 #include "tests/sim/workloads/line.h"
 
-enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 1024, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
+enum { SCENARIOS_MAX = 1024, ANSWERS_MAX = 1024, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
 
 static struct scenario {
     const char *file; /* without its directory */
