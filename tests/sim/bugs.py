@@ -285,6 +285,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a plan offers to empty a child that its parent is about to create",
         "scenario/will_create_its_child", "node/cluster/recovery/controller.c",
         "awaits_parent(census, number) ||", "(awaits_parent(census, number) && false) ||"),
+    "split-ignores-new-learner": (
+        "a split starts before a new learner can create the child",
+        "scenario/child_on_a_new_learner", "node/cluster/split/controller.c",
+        "if (member->directory == 0) {", "if (member->directory == 0 && member->is_voter) {"),
     "replaced-learner-stays": (
         "a follower ends the replacement of a learner whose old data directory is still a member",
         "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",

@@ -38,6 +38,17 @@ bool split_choose(const struct cluster_view *view, const struct split_history *h
     return false;
 }
 
+/* Such a member would give up the child's projects without creating the child. Unlike a voter, a
+ * learner delays the split only briefly, because the child's quorum does not depend on it. */
+static bool has_unidentified_member(const struct cluster_view *view, unsigned shard) {
+    VIEW_EACH_MEMBER(member, view, shard) {
+        if (member->directory == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum split_step split_next_step(const struct cluster_view *view, uint64_t planned_ms) {
     const struct split *split = slot_map_unsettled_split(view->slots);
     if (split->index != 0) {
@@ -47,8 +58,9 @@ enum split_step split_next_step(const struct cluster_view *view, uint64_t planne
     }
     const struct view_shard *parent = &view->shards[split->parent];
     bool needs_flush = parent->state->unflushed_bytes >= THRESHOLD(AHEAD_BYTES);
-    bool is_slow =
-        needs_flush || parent->is_flushing || parent->file_bytes >= THRESHOLD(MANY_FILES_BYTES);
+    bool is_slow = needs_flush || parent->is_flushing ||
+                   parent->file_bytes >= THRESHOLD(MANY_FILES_BYTES) ||
+                   has_unidentified_member(view, split->parent);
     uint64_t wait_ms = is_slow ? SPLIT_PREPARE_MAX_MS : PREPARE_MIN_MS;
     if (view->now_ms >= planned_ms + wait_ms && parent->is_ready && parent->quorum_has_space &&
         view_voters_are_identified(view, split->parent)) {

@@ -337,6 +337,64 @@ SCENARIO(quorum_loss_waits_for_a_parent_that_will_create_its_child) {
     loss_check_counters();
 }
 
+static unsigned learner_of_shard_1(struct node *leader) {
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        if (member_presence(group_of(leader, 1), id) == STANDBY) {
+            return id;
+        }
+    }
+    return 0;
+}
+
+static bool is_snapshot_of_shard_2(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->group == 2 && message->type >= PEER_MESSAGE_SNAPSHOT_FIRST &&
+           message->type <= PEER_MESSAGE_SNAPSHOT_LAST;
+}
+
+/* The split is planned before the parent has recorded the learner's data directory. */
+SCENARIO_SEEDS(quorum_loss_finds_the_child_on_a_new_learner, 3) {
+    loss_start((struct cluster_options){.n_nodes = 4, .n_shards = 2, .replicas = 3});
+    struct node *leader = leader_of(1);
+    unsigned drained = 1;
+    while (drained == leader->id || member_presence(group_of(leader, 1), drained) != VOTER) {
+        drained++;
+    }
+    EXPECT_ANSWER("OK", leader->id, "CLUSTER DRAIN %u", drained);
+    UNTIL(learner_of_shard_1(leader) != 0);
+    unsigned learner = learner_of_shard_1(leader);
+    EXPECT(member_marks(group_of(leader, 1), learner).directory == 0);
+    lose_messages(is_snapshot_of_shard_2);
+    EXPECT_ANSWER("2", leader->id, "CLUSTER SPLIT 1");
+    UNTIL(shards_count(leader->server->shards) == 3);
+    run_for_ms(200);
+    loss_kill((NODE_1 | NODES_2_3 | bit(cluster_node(4))) & ~bit(cluster_node(learner)));
+    lose_messages(NULL);
+    UNTIL(loss_survivors_are_connected());
+    EXPECT(has(loss_plan(learner), "[shard, 2, source, replica"));
+    recover_and_replace(0);
+    expect_each_project_once(3);
+}
+
+/* Every node scans its logs at each step of three splits, and one of them applies no entries. */
+SCENARIO_SEEDS(quorum_loss_plans_do_not_disturb_splits, 2) {
+    start_led_by_node_2(2);
+    hold_entries(cluster_node(1), true);
+    for (unsigned child = 2; child <= 4; child++) {
+        EXPECT(strtoul(call_node(2, "CLUSTER SPLIT %u", child % 2 * 2), NULL, 10) == child);
+        for (unsigned i = 0; i < 150; i++) {
+            const char *reply = call_node(1 + i % 3, "CLUSTER RECOVER PLAN ALLOWEMPTY");
+            EXPECT(text_starts_with(reply, "BUSY") || has(reply, "[quorum_intact]"));
+            run_for_ms(kernel_random(20));
+        }
+    }
+    hold_entries(cluster_node(1), false);
+    loss_check_counters();
+    loss_write_everywhere();
+    expect_each_project_once(5);
+}
+
 SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
     loss_start((struct cluster_options){.n_nodes = 3});
     loss_kill(NODES_2_3);
