@@ -10,29 +10,65 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-/* Reads a limit file. Returns UINT64_MAX if it says "max" or cannot be read. */
-static uint64_t limit_in(const char *path) {
-    FILE *file = fopen(path, "re");
-    char text[64] = "";
-    char *end = text;
-    uint64_t limit = UINT64_MAX;
-    if (file != NULL) {
-        limit = fgets(text, sizeof text, file) != NULL ? strtoull(text, &end, 10) : 0;
-        (void)fclose(file);
-    }
+/* Returns UINT64_MAX for "max" and for any other text that is not a number. */
+static uint64_t parse_limit(const char *text) {
+    char *end;
+    uint64_t limit = strtoull(text, &end, 10);
     return end == text ? UINT64_MAX : limit;
 }
 
+/* Reads a file that has only a limit. Returns UINT64_MAX if it cannot be read. */
+static uint64_t limit_in(const char *path) {
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        return UINT64_MAX;
+    }
+    char text[64];
+    uint64_t limit = fgets(text, sizeof text, file) != NULL ? parse_limit(text) : UINT64_MAX;
+    (void)fclose(file);
+    return limit;
+}
+
+/* In cgroup v1, memory.stat includes the limits of the ancestors that a container cannot see. */
+static uint64_t hierarchical_limit_in(const char *path) {
+    static const char name[] = "hierarchical_memory_limit ";
+    FILE *file = fopen(path, "re");
+    char line[128];
+    uint64_t limit = UINT64_MAX;
+    while (file != NULL && fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, name, sizeof name - 1) == 0) {
+            limit = parse_limit(line + sizeof name - 1);
+        }
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    return limit;
+}
+
+struct limit_file {
+    const char *name;
+    uint64_t (*read)(const char *path);
+};
+enum { LIMIT_FILES = 2 };
+/* Above memory.high, the kernel throttles a process so much that a node cannot serve. */
+static const struct limit_file version_2[LIMIT_FILES] = {{"memory.max", limit_in},
+                                                         {"memory.high", limit_in}};
+static const struct limit_file version_1[LIMIT_FILES] = {{"memory.limit_in_bytes", limit_in},
+                                                         {"memory.stat", hierarchical_limit_in}};
+
 /* Returns the lowest limit of a cgroup and its ancestors. Modifies `group`. */
-static uint64_t lowest_limit(const char *folder, char *group, const char *name) {
+static uint64_t lowest_limit(const char *folder, char *group, const struct limit_file *files) {
     char path[2 * PATH_MAX];
     uint64_t lowest = UINT64_MAX;
     char *end = group + strlen(group);
     do {
         *end = '\0';
-        (void)snprintf(path, sizeof path, "%s%s/%s", folder, group, name);
-        uint64_t limit = limit_in(path);
-        lowest = limit < lowest ? limit : lowest;
+        for (unsigned i = 0; i < LIMIT_FILES; i++) {
+            (void)snprintf(path, sizeof path, "%s%s/%s", folder, group, files[i].name);
+            uint64_t limit = files[i].read(path);
+            lowest = limit < lowest ? limit : lowest;
+        }
         end = strrchr(group, '/');
     } while (end != NULL);
     return lowest;
@@ -64,10 +100,10 @@ static uint64_t limit_of_line(const char *root, char *line) {
     group[strcspn(group, "\n")] = '\0';
     if (controllers[0] == '\0') {
         (void)snprintf(folder, sizeof folder, "%s/sys/fs/cgroup", root);
-        return lowest_limit(folder, group, "memory.max");
+        return lowest_limit(folder, group, version_2);
     }
     (void)snprintf(folder, sizeof folder, "%s/sys/fs/cgroup/memory", root);
-    return has_word(controllers, "memory") ? lowest_limit(folder, group, "memory.limit_in_bytes")
+    return has_word(controllers, "memory") ? lowest_limit(folder, group, version_1)
                                            : UINT64_MAX;
 }
 

@@ -22,7 +22,9 @@ static const char *const files[] = {"proc/self/cgroup",
                                     "sys/fs/cgroup/a/memory.max",
                                     "sys/fs/cgroup/a/b/memory.max",
                                     "sys/fs/cgroup/memory/memory.limit_in_bytes",
-                                    "sys/fs/cgroup/memory/a/memory.limit_in_bytes"};
+                                    "sys/fs/cgroup/memory/a/memory.limit_in_bytes",
+"sys/fs/cgroup/a/memory.high",
+"sys/fs/cgroup/memory/memory.stat"};
 enum { N_FOLDERS = sizeof folders / sizeof folders[0], N_FILES = sizeof files / sizeof files[0] };
 
 /* What memory_size() says where these files have these texts; NULL: there is none. */
@@ -85,4 +87,20 @@ TEST(limits_of_version_1_count) {
     assert_int_equal(size_with(container), 8192000);
     const char *others[N_FILES] = {"3:memoryless:/a\n", [5] = "8192000\n"};
     assert_int_equal(size_with(others), machine);
+}
+
+TEST(the_throttling_limit_counts) {
+    (void)state;
+    const char *lower[N_FILES] = {"0::/a/b\n", NULL, "1048576\n", [6] = "65536\n"};
+    assert_int_equal(size_with(lower), 65536);
+    const char *unset[N_FILES] = {"0::/a/b\n", NULL, "1048576\n", [6] = "max\n"};
+    assert_int_equal(size_with(unset), 1048576);
+}
+
+TEST(version_1_reports_the_limit_of_hidden_ancestors) {
+    (void)state;
+    const char *texts[N_FILES] = {
+        "3:memory:/pod/x\n", [4] = "9223372036854771712\n",
+        [7] = "cache 1\nhierarchical_memory_limit 8192000\nhierarchical_memsw_limit 4096\n"};
+    assert_int_equal(size_with(texts), 8192000);
 }
