@@ -92,6 +92,14 @@ void machine_count_work(struct machine *machine, struct machine_work *work) {
 
 void machine_top_step(const struct machine *machine, struct machine_top *top) {
     top_step(&machine->catalog.projects, top);
+    const struct once_payer *payer =
+        top->done ? once_payers_largest(&machine->executor.once.payers) : NULL;
+    if (payer != NULL) {
+        struct slice name = once_payer_display_name(slice_make(payer->name, payer->name_size));
+        top->once_payer.used_bytes = payer->use.footprint;
+        top->once_payer.name_size = (unsigned)name.size;
+        memcpy(top->once_payer.name, name.data, name.size);
+    }
 }
 
 unsigned machine_list_unset(const struct machine *machine, enum project_setting_id id,

@@ -58,7 +58,7 @@ static bool on_quota(struct call_step *step, struct session *session, const stru
 }
 
 /* At feature level 7, replicas check a replacement and the transaction's later writes against the
- * quota separately, so their sum could be twice the quota. All replicas must keep that rule. The
+ * quota separately, so their sum could be twice the quota. Until the cluster has level 8, the
  * gateway therefore reads the quota, and limits those writes to a small part of it. */
 static void limit_later_writes(struct call *call) {
     struct session *session = call->session;
@@ -81,7 +81,8 @@ void verb_stage_commit(struct call *call) {
     const struct queueing *queueing = call->queueing;
     if (queueing != NULL && queueing->is_command && queueing->code == ERROR_NONE &&
         !call->session->transaction.limits_growth &&
-        session_has_level(call->session, MACHINE_LEVEL_7)) {
+        session_has_level(call->session, MACHINE_LEVEL_7) &&
+        !session_has_level(call->session, MACHINE_LEVEL_8)) {
         limit_later_writes(call);
     }
 }

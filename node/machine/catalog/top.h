@@ -35,6 +35,8 @@ struct machine_top {
     uint64_t overfull_caches; /* scanned projects that will evict keys to return to their quota */
     uint64_t excess_bytes;    /* what they will evict */
     bool done;
+    /* The payer whose idempotency sessions use the most memory, which is its `used_bytes`. */
+    struct machine_top_entry once_payer;
     struct machine_top_entry entries[MACHINE_TOP_MAX];
 };
 

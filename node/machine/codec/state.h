@@ -53,19 +53,21 @@ struct machine_state {
     uint64_t projects;         /* includes the projects that hold scripts */
     uint64_t sessions;         /* idempotency sessions */
     uint64_t session_bytes;    /* their size, as counted toward the limit */
-    uint64_t unflushed_rows;   /* rows that the next flush writes */
-    bool has_many_rows;        /* unflushed rows use much of the row memory */
-    bool is_full;              /* entries should wait for the running flush to free memory */
-    uint64_t flushed_index;    /* of the last flush */
-    uint64_t replay_us;        /* see machine_apply() */
-    uint64_t change_us;        /* growth of replay_us if every unflushed row changes again */
-    uint64_t unflushed_bytes;  /* of the unflushed entries or pages, which predicts file growth */
-    uint64_t memtable_bytes;   /* the memory of the unflushed rows */
-    uint64_t logged_bytes;     /* of the unflushed entries alone */
-    uint64_t grown_bytes;      /* the net growth of the live data since the last flush */
-    bool lacks_space;          /* see machine_note_lack_of_space() */
-    uint64_t stranded_bytes;   /* while lacks_space holds, the memory beyond that of is_full */
-    int64_t wall_offset_ms;    /* see machine_set_wall_offset(); not replicated */
+    uint64_t session_memory_bytes; /* their footprint; see exec/once/once_table.h */
+    uint64_t row_memory_bytes;     /* of all rows that are unflushed or cached */
+    uint64_t unflushed_rows;       /* rows that the next flush writes */
+    bool has_many_rows;            /* unflushed rows use much of the row memory */
+    bool is_full;                  /* entries should wait for the running flush to free memory */
+    uint64_t flushed_index;        /* of the last flush */
+    uint64_t replay_us;            /* see machine_apply() */
+    uint64_t change_us;            /* growth of replay_us if every unflushed row changes again */
+    uint64_t unflushed_bytes; /* of the unflushed entries or pages, which predicts file growth */
+    uint64_t memtable_bytes;  /* the memory of the unflushed rows */
+    uint64_t logged_bytes;    /* of the unflushed entries alone */
+    uint64_t grown_bytes;     /* the net growth of the live data since the last flush */
+    bool lacks_space;         /* see machine_note_lack_of_space() */
+    uint64_t stranded_bytes;  /* while lacks_space holds, the memory beyond that of is_full */
+    int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
 
     uint64_t scripts; /* the part of `keys` that is cached scripts */
     struct expiring_keys expiring;

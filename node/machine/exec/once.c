@@ -13,10 +13,6 @@
 #include "node/machine/exec/dispatch.h"
 #include "node/machine/exec/once/once_store.h"
 
-/* The payer for services and administrators, whose sessions write to many projects. No project can
- * have this name. */
-static const char service_name[] = "\x01";
-
 /* --- shares ---------------------------------------------------------------------------------- */
 
 static bool uses_fair_shares(const struct executor *executor) {
@@ -25,13 +21,12 @@ static bool uses_fair_shares(const struct executor *executor) {
 
 /* Returns the payer that is charged for this client's sessions. */
 static struct slice payer_of(const struct command *command) {
-    return command->token == COMMAND_TOKEN_SERVICE ? slice_of(service_name)
+    return command->token == COMMAND_TOKEN_SERVICE ? slice_of(ONCE_SERVICE_PAYER)
                                                    : project_owner(command->project);
 }
 
 static struct project_label payer_label(struct slice payer) {
-    return project_label(slice_equal(payer, slice_of(service_name)) ? slice_of("the service")
-                                                                    : payer);
+    return project_label(once_payer_display_name(payer));
 }
 
 /* Whether the payer, who has `own` sessions, may have one more; otherwise fills the result. */
@@ -75,19 +70,51 @@ static bool may_store_result(const struct once *once, struct slice payer,
     return true;
 }
 
+/* Whether the payer may use more of the memory that the entry allows for the shard's sessions;
+ * otherwise fills the result.
+ *
+ * Others can leave nothing free, for example because they have filled the shard below feature
+ * level 8. A payer that holds much less than an equal part is therefore always admitted. */
+static bool may_use_memory(const struct operation_context *context, struct slice payer,
+                           uint64_t own, struct result *result) {
+    enum { EQUAL_PART_DIVISOR = 8, ALLOWED_MIN = 1024 };
+    const struct once *once = &context->executor->once;
+    uint64_t limit = context->once_bytes;
+    if (limit == 0 || own <= ALLOWED_MIN || context->catalog->state.level < MACHINE_LEVEL_8) {
+        return true;
+    }
+    uint64_t share = fair_share(limit, once->footprint);
+    if (own <= share || own <= limit / EQUAL_PART_DIVISOR / once->payers.by_name.count) {
+        return true;
+    }
+    result_set_error(result, ERROR_BUSY,
+                     "%s has %" PRIu64 " bytes of ONCE sessions and results in memory, and its "
+                     "fair share on this shard is %" PRIu64
+                     "; say what is DONE (acknowledge results with the DONE option) or close "
+                     "sessions; the command was not executed",
+                     payer_label(payer).text, own, share);
+    return false;
+}
+
 /* Sets an error result unless the payer's fair share allows another write. A session from before
  * fair shares is charged to the first payer that writes with it. */
-static bool check_fair_share(struct once *once, struct once_session *session,
-                             const struct command *command, struct result *result) {
+static bool check_fair_share(const struct operation_context *context, struct once_session *session,
+                             const struct command *command, uint64_t sequence,
+                             struct result *result) {
+    struct once *once = &context->executor->once;
     const struct once_payer *payer = session->payer;
     if (payer != NULL) {
-        return may_store_result(once, slice_make(payer->name, payer->name_size), &payer->use,
-                                result);
+        struct slice name = slice_make(payer->name, payer->name_size);
+        /* The client cannot acknowledge the session's other results before it has this one. */
+        bool unblocks = sequence == session->low && session->n_chunks > 0;
+        return may_store_result(once, name, &payer->use, result) &&
+               (unblocks || may_use_memory(context, name, payer->use.footprint, result));
     }
     struct slice name = payer_of(command);
     struct once_usage own = once_payers_usage(&once->payers, name);
     if (!may_have_session(once, name, own.sessions, result) ||
-        !may_store_result(once, name, &own, result)) {
+        !may_store_result(once, name, &own, result) ||
+        !may_use_memory(context, name, own.footprint, result)) {
         return false;
     }
     once_assign_payer(once, session, name);
@@ -111,11 +138,12 @@ static void reply_id(struct result *result, struct slice id) {
 }
 
 /* Returns NULL and sets an error result if a session limit is reached. */
-static struct once_session *add_session(struct executor *executor, const struct command *command,
-                                        struct slice id, uint64_t ttl_ms, uint64_t expires_at_ms,
+static struct once_session *add_session(const struct operation_context *context,
+                                        const struct command *command, struct slice id,
+                                        uint64_t ttl_ms, uint64_t expires_at_ms,
                                         struct result *result) {
-    struct once *once = &executor->once;
-    bool shares = uses_fair_shares(executor);
+    struct once *once = &context->executor->once;
+    bool shares = uses_fair_shares(context->executor);
     struct slice payer = payer_of(command);
     if (!shares && once->count == LIMIT_ONCE_SESSIONS_LEVEL_1) {
         result_set_error(
@@ -124,8 +152,9 @@ static struct once_session *add_session(struct executor *executor, const struct 
             LIMIT_ONCE_SESSIONS_LEVEL_1);
         return NULL;
     }
-    if (shares &&
-        !may_have_session(once, payer, once_payers_usage(&once->payers, payer).sessions, result)) {
+    const struct once_usage own = once_payers_usage(&once->payers, payer);
+    if (shares && (!may_have_session(once, payer, own.sessions, result) ||
+                   !may_use_memory(context, payer, own.footprint, result))) {
         return NULL;
     }
     struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);
@@ -136,17 +165,9 @@ static struct once_session *add_session(struct executor *executor, const struct 
     return session;
 }
 
-/* Returns the ID's stamp while other shards may adopt the session, otherwise zero
- * (once_stamp.h). */
 static struct once_stamp unexpired_stamp(const struct operation_context *context,
                                          const uint8_t *id) {
-    const struct executor *executor = context->executor;
-    const struct once_stamp stamp = once_stamp_of(id);
-    bool is_in_force = stamp.until_ms > context->now_ms && stamp.ttl_ms >= LIMIT_ONCE_TTL_MIN_MS &&
-                       stamp.ttl_ms <= LIMIT_ONCE_TTL_MAX_MS &&
-                       stamp.until_ms <= context->now_ms + 2 * (uint64_t)LIMIT_ONCE_TTL_MAX_MS &&
-                       slot_map_has_split(&executor->catalog->slots, executor->catalog->shard);
-    return is_in_force ? stamp : (struct once_stamp){0};
+    return once_unexpired_stamp(context->executor, id, context->now_ms);
 }
 
 static struct slice next_session_id(struct operation *op) {
@@ -166,7 +187,7 @@ static struct once_session *find_open(const struct operation_context *context,
     }
     const struct once_stamp stamp = unexpired_stamp(context, id.data);
     if (session == NULL && stamp.until_ms != 0) {
-        return add_session(context->executor, command, id, stamp.ttl_ms, stamp.until_ms, result);
+        return add_session(context, command, id, stamp.ttl_ms, stamp.until_ms, result);
     }
     result_set_error(
         result, ERROR_NOSESSION,
@@ -197,8 +218,8 @@ void apply_once_open(struct operation *op) {
     }
     if (once_find(&op->context->executor->once, id) != NULL) {
         result_set_error(op->result, ERROR_INVALID, "a session with this ID already exists");
-    } else if (add_session(op->context->executor, op->command, id, ttl_ms, expires_at_ms,
-                           op->result) != NULL) {
+    } else if (add_session(op->context, op->command, id, ttl_ms, expires_at_ms, op->result) !=
+               NULL) {
         reply_id(op->result, id);
     }
 }
@@ -253,8 +274,9 @@ static bool session_has_space(const struct executor *executor, const struct once
 }
 
 /* Whether a write that has no recorded result may run. If not, sets an error result. */
-static bool may_run(struct executor *executor, struct once_session *session,
+static bool may_run(const struct operation_context *context, struct once_session *session,
                     const struct command *command, uint64_t sequence, struct result *result) {
+    const struct executor *executor = context->executor;
     if (sequence < session->low) {
         result_set_error(result, ERROR_FORGOTTEN,
                          "results below sequence number %" PRIu64
@@ -274,7 +296,7 @@ static bool may_run(struct executor *executor, struct once_session *session,
                          "command was not executed",
                          session->bytes, LIMIT_ONCE_SESSION_BYTES);
     } else if (uses_fair_shares(executor)) {
-        return check_fair_share(&executor->once, session, command, result);
+        return check_fair_share(context, session, command, sequence, result);
     } else if (executor->once.bytes >= LIMIT_ONCE_SHARD_BYTES) {
         result_set_error(result, ERROR_BUSY,
                          "the ONCE sessions of this shard have %" PRIu64
@@ -326,7 +348,7 @@ void apply_once(struct operation *op) {
         op->context->code =
             replay_result(op->context, session, sequence, stored, op->result, op->context->error);
         op->result->is_replay = op->context->catalog->state.level >= MACHINE_LEVEL_5;
-    } else if (may_run(op->context->executor, session, op->command, sequence, op->result)) {
+    } else if (may_run(op->context, session, op->command, sequence, op->result)) {
         run_and_store(op, session, sequence);
     }
 }

@@ -3,6 +3,7 @@
 #include "node/machine/catalog/credentials.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/exec/once/once_store.h"
 #include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
 
@@ -76,6 +77,9 @@ void apply_project_delete(struct operation *op) {
     usage_note_deletion(op);
     announce_deletion(op);
     remove_project(op, op->project);
+    if (is_owner && op->context->catalog->state.level >= MACHINE_LEVEL_8) {
+        once_release_payer(op->context->executor, op->command->project, op->context->now_ms);
+    }
     /* Numbered kinds are linked to their owner, and have been removed with it. */
     for (enum project_kind kind = 0; kind < PROJECT_KINDS && is_owner; kind++) {
         if ((project_kinds[kind].traits & (KIND_OWNED | KIND_NUMBERED)) == KIND_OWNED) {

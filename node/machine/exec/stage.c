@@ -2,6 +2,7 @@
 
 #include "node/machine/catalog/evictor.h"
 #include "node/machine/keyspace/key_walk.h"
+#include "node/machine/keyspace/savepoint.h"
 
 /* Replicas must agree on these two. The slack is for temporary keys, and ends with the commit. */
 enum { LEASE_MS = 15 * 60 * 1000, SLACK_BYTES = 64 << 10 };
@@ -225,5 +226,6 @@ void apply_stage_commit(struct operation *op) {
         }
     }
     discard(op);
+    savepoint_note_replacement(op, replaced);
     announce(op, replaced);
 }

@@ -24,8 +24,9 @@ enum { BUDGET_UNITS_PER_US = 20 };
 struct budget {
     struct forest_budget total;
     uint64_t max_work;
-    int64_t row_bytes;    /* the part of total.used_bytes that remains until the next flush */
-    int64_t loaded_bytes; /* the part that remains until the request ends; see strings.c */
+    int64_t row_bytes;       /* the part of total.used_bytes that remains until the next flush */
+    int64_t loaded_bytes;    /* the part that remains until the request ends; see strings.c */
+    unsigned discount_shift; /* for budget_charge_bytes(); see keyspace_discount_bitmaps() */
 };
 
 /* A request may always store its own arguments, which have `request_bytes`. */
@@ -50,6 +51,14 @@ static inline uint64_t budget_share_bytes(uint64_t budget_bytes, unsigned share_
     uint64_t bytes = budget_bytes >> share_shift;
     bytes = bytes > SHARE_BYTES_MIN ? bytes : SHARE_BYTES_MIN;
     return bytes < THRESHOLD(SHARE_BYTES_MAX) ? bytes : THRESHOLD(SHARE_BYTES_MAX);
+}
+
+/* The memory for a shard's idempotency sessions. All shards together get up to half of one budget.
+ */
+static inline uint64_t budget_once_bytes(uint64_t budget_bytes, unsigned share_shift) {
+    enum { ONCE_BYTES_MIN = 2 << 20 };
+    uint64_t bytes = 2 * budget_bytes >> share_shift;
+    return bytes > ONCE_BYTES_MIN ? bytes : ONCE_BYTES_MIN;
 }
 
 static inline bool budget_covers_all_types(const struct budget *budget) {
@@ -103,7 +112,7 @@ static inline uint64_t budget_extra_work(const struct budget *budget, size_t req
 /* Charges for copying, hashing or scanning bytes outside the trees. */
 static inline void budget_charge_bytes(struct budget *budget, uint64_t size) {
     if (size >= FOREST_BYTES_PER_COST && budget_covers_all_types(budget)) {
-        budget_charge_work(budget, size / FOREST_BYTES_PER_COST);
+        budget_charge_work(budget, size / FOREST_BYTES_PER_COST >> budget->discount_shift);
     }
 }
 

@@ -27,6 +27,8 @@ struct charges {
     unsigned loaded_values_max;
     unsigned loaded_bytes_max;
     bool counts_whole_bitpos_range;
+    /* BITOP and BITCOUNT neither hash nor return what they read, so its charge is shifted right. */
+    unsigned bitmap_discount_shift;
 
     /* Each pass over a HyperLogLog has a fixed cost, a cost per byte, and a cost that depends on
      * whether it reads a dense sketch, reads a sparse one or encodes one. */

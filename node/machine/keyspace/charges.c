@@ -6,6 +6,11 @@ const struct charges *keyspace_charges(const struct operation *op) {
     return charges_of(op->context->keyspace);
 }
 
+void keyspace_discount_bitmaps(const struct operation *op, bool is_reading) {
+    op->context->keyspace->budget.discount_shift =
+        is_reading ? keyspace_charges(op)->bitmap_discount_shift : 0;
+}
+
 bool keyspace_charge_computation(struct operation *op, uint64_t units) {
     struct keyspace *keyspace = op->context->keyspace;
     if (charges_of(keyspace)->counts_computation) {

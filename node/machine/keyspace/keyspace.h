@@ -83,6 +83,8 @@ struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t
 bool keyspace_charge_string_work(struct operation *op, uint64_t units);
 /* Returns the charges of the request's feature level. */
 const struct charges *keyspace_charges(const struct operation *op);
+/* A command calls this before and after it reads whole bitmaps, which have a lower charge. */
+void keyspace_discount_bitmaps(const struct operation *op, bool is_reading);
 /* Charges for work that is free below feature level 7. Returns false once the command has failed
  * for any reason, after which its writes do nothing. */
 bool keyspace_charge_computation(struct operation *op, uint64_t units);

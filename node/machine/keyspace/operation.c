@@ -64,20 +64,17 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
     return other;
 }
 
-static inline bool defer_quota(const struct operation_context *context, uint64_t growth) {
-    struct savepoint *savepoint = context->keyspace->savepoint;
-    if (savepoint == NULL || !savepoint->defers_quota || context->ignores_quota) {
-        return false;
-    }
-    savepoint->requested_bytes += growth;
-    return true;
+static inline bool admit_growth(struct operation *op, uint64_t growth) {
+    const struct savepoint *savepoint = op->context->keyspace->savepoint;
+    return savepoint != NULL && savepoint->defers_quota && !op->context->ignores_quota
+               ? savepoint_admit_deferred(op, growth)
+               : quota_admit(op, growth);
 }
 
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
     return op->context->code == ERROR_NONE && op->failure == 0 &&
-           (growth <= 0 || defer_quota(op->context, (uint64_t)growth) ||
-            quota_admit(op, (uint64_t)growth));
+           (growth <= 0 || admit_growth(op, (uint64_t)growth));
 }
 
 static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {

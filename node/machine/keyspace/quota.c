@@ -7,7 +7,7 @@
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/receipt_rows.h"
 
-enum { ALLOWANCE_MIN = 16 << 20 };
+enum { ALLOWANCE_MIN = 16 << 20, TEMPORARY_MARGIN_MIN = 32 << 20 };
 
 uint64_t quota_initial(const struct operation *op, struct slice project) {
     bool shares = project_name_has_trait(project, KIND_SHARES_OWNER);
@@ -132,6 +132,16 @@ bool quota_admit(struct operation *op, uint64_t growth) {
         fits = fits || (is_write_of_worker(op, project) && fits_allowance(op, project, growth));
     }
     return (fits || refuse_quota(op, used + growth, quota)) && context->code == ERROR_NONE;
+}
+
+/* The margin lets a transaction build a full replacement of its data before it deletes the old. */
+bool quota_admit_temporarily(struct operation *op, uint64_t base_bytes, uint64_t growth) {
+    const struct project *owner = operation_owner(op);
+    uint64_t quota = owner != NULL ? owner->quota : quota_initial(op, op->command->project);
+    uint64_t wanted = (owner != NULL ? project_total_bytes(owner) : 0) + growth;
+    uint64_t margin = quota > TEMPORARY_MARGIN_MIN ? quota : TEMPORARY_MARGIN_MIN;
+    return wanted <= (base_bytes > quota ? base_bytes : quota) + margin ||
+           refuse_quota(op, wanted, quota);
 }
 
 bool keyspace_has_allowance_left(const struct operation *op) {

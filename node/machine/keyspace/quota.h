@@ -12,6 +12,9 @@
 uint64_t quota_initial(const struct operation *op, struct slice project);
 /* Refuses the command unless its project may grow by this much. Purges expired keys as needed. */
 bool quota_admit(struct operation *op, uint64_t growth);
+/* Does the same for a transaction that may shrink again, and whose project began at `base_bytes`.
+ */
+bool quota_admit_temporarily(struct operation *op, uint64_t base_bytes, uint64_t growth);
 /* Refuses the command unless a key of this size would fit after evicting all others. */
 bool quota_fits_empty_cache(struct operation *op, uint64_t usage);
 /* Whether a gateway may add a receipt to those that it has in the operation's database. */

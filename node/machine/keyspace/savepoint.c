@@ -1,5 +1,7 @@
 #include "node/machine/keyspace/savepoint.h"
 
+#include "node/machine/keyspace/quota.h"
+
 /* ---- keyspace.on_change ---- */
 
 /* The key's name follows this struct. */
@@ -44,8 +46,17 @@ static void end_savepoint(struct keyspace *keyspace) {
 static void save_project(struct savepoint *savepoint, struct project *project) {
     struct saved_project *saved = &savepoint->projects[savepoint->n_projects++];
     saved->project = project;
-    saved->used_bytes = project->used_bytes;
     memcpy(saved->fields, project, sizeof saved->fields);
+}
+
+/* Records the current usage of the databases whose bits are set. */
+static void set_base(struct operation *op, unsigned databases) {
+    struct savepoint *savepoint = op->context->keyspace->savepoint;
+    for (struct project *each = operation_owner(op); each != NULL; each = project_next_live(each)) {
+        if ((databases >> each->database & 1) != 0) {
+            savepoint->base_bytes[each->database] = each->used_bytes;
+        }
+    }
 }
 
 void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
@@ -55,6 +66,8 @@ void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
     keyspace->savepoint = savepoint;
     savepoint->defers_quota = false;
     savepoint->requested_bytes = 0;
+    memset(savepoint->base_bytes, 0, sizeof savepoint->base_bytes);
+    set_base(op, (1U << LIMIT_DATABASES) - 1);
     savepoint->state = catalog->state;
     savepoint->last_project_id = catalog->projects.last_id;
     savepoint->statements_size = catalog->statements.size;
@@ -80,16 +93,29 @@ void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
 
 /* ---- the quota ---- */
 
-static uint64_t saved_bytes(const struct savepoint *savepoint, const struct project *database) {
-    for (unsigned i = 0; i < savepoint->n_projects; i++) {
-        if (savepoint->projects[i].project == database) {
-            return savepoint->projects[i].used_bytes;
-        }
+bool savepoint_admit_deferred(struct operation *op, uint64_t growth) {
+    struct savepoint *savepoint = op->context->keyspace->savepoint;
+    savepoint->requested_bytes += growth;
+    if (op->context->catalog->state.level < MACHINE_LEVEL_8) {
+        return true;
     }
-    return 0;
+    uint64_t base_bytes = 0;
+    for (struct project *each = operation_owner(op); each != NULL; each = project_next_live(each)) {
+        base_bytes += savepoint->base_bytes[each->database];
+    }
+    return quota_admit_temporarily(op, base_bytes, growth);
 }
 
-/* The quota judges growth that has not happened yet, so it sees the usage at the savepoint. */
+/* Below feature level 8, the replacement and the other writes are checked separately. */
+void savepoint_note_replacement(struct operation *op, unsigned replaced) {
+    const struct savepoint *savepoint = op->context->keyspace->savepoint;
+    if (savepoint != NULL && savepoint->defers_quota &&
+        op->context->catalog->state.level >= MACHINE_LEVEL_8) {
+        set_base(op, replaced);
+    }
+}
+
+/* The quota judges growth that has not happened yet, so it sees the usage of the base. */
 void savepoint_check_quota(struct operation *op) {
     struct savepoint *savepoint = op->context->keyspace->savepoint;
     savepoint->defers_quota = false;
@@ -100,7 +126,7 @@ void savepoint_check_quota(struct operation *op) {
     uint64_t added[LIMIT_DATABASES] = {0}; /* A negative difference wraps around. */
     int64_t growth = 0;
     for (struct project *each = op->project->owner; each != NULL; each = project_next_live(each)) {
-        added[each->database] = each->used_bytes - saved_bytes(savepoint, each);
+        added[each->database] = each->used_bytes - savepoint->base_bytes[each->database];
         each->used_bytes -= added[each->database];
         growth += (int64_t)added[each->database];
     }

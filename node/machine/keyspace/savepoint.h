@@ -7,7 +7,6 @@
 
 struct saved_project {
     struct project *project;
-    uint64_t used_bytes;
     uint8_t fields[sizeof(struct project)];
 };
 
@@ -15,6 +14,7 @@ struct savepoint {
     /* While this is set, commands add their growth to the sum instead of checking the quota. */
     bool defers_quota;
     uint64_t requested_bytes;
+    uint64_t base_bytes[LIMIT_DATABASES]; /* the usage from which the net growth is measured */
 
     /* The remaining fields are private. */
     struct machine_state state;
@@ -30,6 +30,10 @@ struct savepoint {
 
 /* The struct need not be initialized. It is keyspace.savepoint until the commit or rollback. */
 void savepoint_begin(struct operation *op, struct savepoint *savepoint);
+/* Refuses a command that would take a project too far beyond its quota during the deferral. */
+bool savepoint_admit_deferred(struct operation *op, uint64_t growth);
+/* Records that the databases whose bits are set were replaced, which has its own quota check. */
+void savepoint_note_replacement(struct operation *op, unsigned replaced);
 /* Ends the deferral, and refuses the request unless its net growth fits the quota. */
 void savepoint_check_quota(struct operation *op);
 void savepoint_commit(struct operation *op);

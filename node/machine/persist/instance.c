@@ -139,6 +139,8 @@ struct machine_state machine_state(const struct machine *machine) {
     state.projects = machine->catalog.projects.count - machine->catalog.projects.n_unreported;
     state.sessions = machine->executor.once.count;
     state.session_bytes = machine->executor.once.bytes;
+    state.session_memory_bytes = machine->executor.once.footprint;
+    state.row_memory_bytes = memory.bytes;
     return state;
 }
 

@@ -78,11 +78,11 @@ static bool load_result(struct once *once, struct once_session *session, struct 
     } else {
         encoded = reader_take(reader, size);
     }
+    uint64_t sequence = chunk->number * ONCE_CHUNK_RESULTS + slot;
     if (reader->failed || slot >= ONCE_CHUNK_RESULTS || size == 0 ||
-        chunk->results[slot].size > 0) {
+        once_find_result(session, sequence) != NULL) {
         return false;
     }
-    uint64_t sequence = chunk->number * ONCE_CHUNK_RESULTS + slot;
     bool is_whole =
         size > ONCE_SMALL_MAX ? large != 0 : once_hash(session, sequence, encoded) == hash;
     if (!is_whole || (sequence >= session->low && sequence - session->low >= LIMIT_ONCE_WINDOW)) {
@@ -162,12 +162,9 @@ static void save_session(struct machine *machine, struct once_session *session) 
 }
 
 static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
-    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
+    for (unsigned i = 0; i < chunk->count; i++) {
         const struct once_result *result = &chunk->results[i];
-        if (result->size == 0) {
-            continue;
-        }
-        buffer_put_u8(out, (uint8_t)i);
+        buffer_put_u8(out, result->slot);
         buffer_put_u64(out, result->hash);
         buffer_put_u32(out, result->size);
         if (once_is_large(result)) {
@@ -209,16 +206,14 @@ void once_save(struct machine *machine) {
 /* --- recount ---------------------------------------------------------------------------------- */
 
 static enum error_code check_large(struct machine *machine, const struct once_session *session,
-                                   struct error *error) {
+                                   const struct once_chunk *chunk, struct error *error) {
     struct buffer encoded = {0};
     enum error_code code = ERROR_NONE;
-    for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK_RESULTS && code == ERROR_NONE; i++) {
-        const struct once_chunk *chunk = session->chunks[i / ONCE_CHUNK_RESULTS];
-        const struct once_result *result = &chunk->results[i % ONCE_CHUNK_RESULTS];
+    for (unsigned i = 0; i < chunk->count && code == ERROR_NONE; i++) {
+        const struct once_result *result = &chunk->results[i];
         if (once_is_large(result)) {
             encoded.size = 0;
-            code = once_load_result(&machine->executor, session,
-                                    chunk->number * ONCE_CHUNK_RESULTS + i % ONCE_CHUNK_RESULTS,
+            code = once_load_result(&machine->executor, session, once_sequence(chunk, result),
                                     result, &encoded, error);
         }
     }
@@ -230,7 +225,8 @@ static enum error_code compare(struct machine *machine, const struct once *count
                                struct error *error) {
     const struct once *stored = &machine->executor.once;
     if (counted->count != stored->count || counted->bytes != stored->bytes ||
-        counted->digest != stored->digest || stored->digest != stored->counted_digest) {
+        counted->footprint != stored->footprint || counted->digest != stored->digest ||
+        stored->digest != stored->counted_digest) {
         return error_set(error, ERROR_CORRUPT,
                          "%s is corrupt: found %zu sessions with %" PRIu64
                          " bytes and digest %" PRIx64 ", expected %zu with %" PRIu64 " and %" PRIx64
@@ -246,8 +242,11 @@ enum error_code once_recount(struct machine *machine, uint64_t *large, struct er
     *large = 0;
     enum error_code code = once_load(machine, &counted, error);
     for (size_t i = 0; i < counted.count && code == ERROR_NONE; i++) {
-        *large += counted.heap[i]->n_large;
-        code = check_large(machine, counted.heap[i], error);
+        const struct once_session *session = counted.heap[i];
+        *large += session->n_large;
+        for (unsigned k = 0; k < session->n_chunks && code == ERROR_NONE; k++) {
+            code = check_large(machine, session, session->chunks[k], error);
+        }
     }
     if (code == ERROR_NONE) {
         code = compare(machine, &counted, error);

@@ -88,7 +88,9 @@ static bool starts_word(uint64_t at, uint64_t end) {
 void read_bitcount(struct operation *op) {
     const struct key key = keyspace_get(op, next_arg(op), NULL);
     struct bit_range range = next_range(op, key.size);
+    keyspace_discount_bitmaps(op, true);
     struct slice value = view_range(op, &key, &range, true);
+    keyspace_discount_bitmaps(op, false);
     int64_t count = 0;
     for (uint64_t at = range.from; at < range.end && !range.is_reversed;) {
         if (starts_word(at, range.end)) {
@@ -167,6 +169,7 @@ void apply_bitop(struct operation *op) {
     }
     struct buffer value = {0}, source = {0};
     buffer_reserve(&value, (size_t)size);
+    keyspace_discount_bitmaps(op, true);
     if (bitop != BITOP_NOT) {
         (void)keyspace_get(op, next_arg(op), &value);
     }
@@ -174,6 +177,7 @@ void apply_bitop(struct operation *op) {
         (void)keyspace_get(op, next_arg(op), &source);
         combine(bitop, &value, &source);
     }
+    keyspace_discount_bitmaps(op, false);
     buffer_free(&source);
     pad(&value, (size_t)size);
     const struct key destination = keyspace_find(op, name);

@@ -1,7 +1,5 @@
 #include "node/machine/exec/once/once_store.h"
 
-#include "node/machine/codec/once_stamp.h"
-
 /* Expired sessions have their own purge budget, separate from that of keys and counted in deleted
  * rows. A session is always purged whole. */
 enum { PURGE_ROWS = MACHINE_PURGE_STEP };
@@ -70,23 +68,19 @@ enum error_code once_load_result(struct executor *executor, const struct once_se
     return code;
 }
 
-static void discard_result(struct executor *executor, struct once_session *session,
-                           struct once_chunk *chunk, unsigned slot) {
-    const struct once_result *result = &chunk->results[slot];
-    uint8_t key[sizeof(uint64_t)];
-    if (once_is_large(result)) {
-        lsm_delete(executor->keyspace->lsm, large_result_key(&result->at.large, key), true);
-    }
-    once_clear_result(&executor->once, session, chunk, slot);
-}
-
 /* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
 static void discard_in_chunk(struct executor *executor, struct once_session *session,
                              struct once_chunk *chunk, uint64_t low) {
-    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
-        if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK_RESULTS + i < low) {
-            discard_result(executor, session, chunk, i);
+    unsigned n = 0;
+    for (; n < chunk->count && once_sequence(chunk, &chunk->results[n]) < low; n++) {
+        const struct once_result *result = &chunk->results[n];
+        uint8_t key[sizeof(uint64_t)];
+        if (once_is_large(result)) {
+            lsm_delete(executor->keyspace->lsm, large_result_key(&result->at.large, key), true);
         }
+    }
+    if (n > 0) {
+        once_clear_results(&executor->once, session, chunk, n);
     }
     if (chunk->count > 0) {
         return;
@@ -122,19 +116,52 @@ void once_remove(struct executor *executor, struct once_session *session) {
     once_drop(&executor->once, session);
 }
 
+static void adopt_large_results(struct executor *executor, const struct once_chunk *chunk) {
+    for (unsigned i = 0; i < chunk->count; i++) {
+        const struct once_result *result = &chunk->results[i];
+        uint8_t key[sizeof(uint64_t)];
+        if (once_is_large(result)) {
+            lsm_adopt_value(executor->keyspace->lsm, large_result_key(&result->at.large, key),
+                            result->at.large, result->size);
+        }
+    }
+}
+
 void once_adopt_large(struct executor *executor) {
     for (size_t at = 0; at < executor->once.count; at++) {
         const struct once_session *session = executor->once.heap[at];
-        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK_RESULTS; i++) {
-            const struct once_result *result =
-                &session->chunks[i / ONCE_CHUNK_RESULTS]->results[i % ONCE_CHUNK_RESULTS];
-            uint8_t key[sizeof(uint64_t)];
-            if (once_is_large(result)) {
-                lsm_adopt_value(executor->keyspace->lsm, large_result_key(&result->at.large, key),
-                                result->at.large, result->size);
-            }
+        for (unsigned i = 0; i < session->n_chunks; i++) {
+            adopt_large_results(executor, session->chunks[i]);
         }
     }
+}
+
+/* --- expiry ---------------------------------------------------------------------------------- */
+
+struct once_stamp once_unexpired_stamp(const struct executor *executor, const uint8_t *id,
+                                       uint64_t now_ms) {
+    const struct once_stamp stamp = once_stamp_of(id);
+    bool is_in_force = stamp.until_ms > now_ms && stamp.ttl_ms >= LIMIT_ONCE_TTL_MIN_MS &&
+                       stamp.ttl_ms <= LIMIT_ONCE_TTL_MAX_MS &&
+                       stamp.until_ms <= now_ms + 2 * (uint64_t)LIMIT_ONCE_TTL_MAX_MS &&
+                       slot_map_has_split(&executor->catalog->slots, executor->catalog->shard);
+    return is_in_force ? stamp : (struct once_stamp){0};
+}
+
+/* once_release_payer() can make a session expire before its stamp does. The shard would adopt it
+ * again, and could apply a write twice, so it stays as a closed session. */
+static void expire(struct executor *executor, struct once_session *session, uint64_t now_ms) {
+    uint64_t until_ms = executor->catalog->state.level >= MACHINE_LEVEL_8
+                            ? once_unexpired_stamp(executor, session->id, now_ms).until_ms
+                            : 0;
+    if (until_ms == 0) {
+        once_remove(executor, session);
+        return;
+    }
+    if (!once_is_closed(session)) {
+        once_discard_below(executor, session, INT64_MAX);
+    }
+    once_update_session(&executor->once, session, until_ms, session->low);
 }
 
 uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
@@ -146,9 +173,24 @@ uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
             return session->expires_at_ms;
         }
         rows += 1 + session->n_chunks + session->n_large;
-        once_remove(executor, session);
+        expire(executor, session, now_ms);
     }
     return 0;
+}
+
+/* A client may use one session for several projects. The delay lets their next write or retry renew
+ * it, and the purge then frees the others in bounded steps. */
+void once_release_payer(struct executor *executor, struct slice name, uint64_t now_ms) {
+    enum { DELAY_MS = 10000 };
+    const struct once_payer *payer = once_payers_find(&executor->once.payers, name);
+    if (payer == NULL) {
+        return;
+    }
+    LIST_EACH(struct once_session, session, &payer->sessions, payer_link) {
+        if (session->expires_at_ms > now_ms + DELAY_MS) {
+            once_update_session(&executor->once, session, now_ms + DELAY_MS, session->low);
+        }
+    }
 }
 
 /* --- restores -------------------------------------------------------------------------------- */

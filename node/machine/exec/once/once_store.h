@@ -1,6 +1,7 @@
 /* Adds and removes the results of idempotency sessions, including their rows. */
 #pragma once
 
+#include "node/machine/codec/once_stamp.h"
 #include "node/machine/exec/executor.h"
 
 /* A closed session is kept until its stamp expires. */
@@ -8,6 +9,11 @@ bool once_is_closed(const struct once_session *session);
 /* Removes a bounded number of sessions that have expired at `now_ms`. Returns the expiry time of
  * the first expired session that remains, or 0. */
 uint64_t once_purge(struct executor *executor, uint64_t now_ms);
+/* Makes the sessions of a deleted project expire soon. Requires feature level 8. */
+void once_release_payer(struct executor *executor, struct slice name, uint64_t now_ms);
+/* Returns the ID's stamp while other shards may adopt the session, otherwise zero. */
+struct once_stamp once_unexpired_stamp(const struct executor *executor, const uint8_t *id,
+                                       uint64_t now_ms);
 /* Ends every session. */
 void once_close_sessions(struct executor *executor);
 /* Adds, as closed, those sessions of `from` that the machine could otherwise adopt later. */

@@ -7,7 +7,9 @@
 #include "node/lsm/row/digest.h"
 
 static_assert(sizeof(struct once_result) == 32, "most results fit into their slot");
-static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_BYTES + 64, "a chunk counts for its memory");
+static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_FOOTPRINT / 2 &&
+                  sizeof(struct once_session) <= ONCE_SESSION_FOOTPRINT - 64,
+              "the footprints cover the memory");
 /* A session must be able to continue with a full window of unacknowledged results. */
 static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK_RESULTS + 1) * ONCE_CHUNK_BYTES <
                   LIMIT_ONCE_SESSION_BYTES,
@@ -22,12 +24,13 @@ void once_init(struct once *once) {
 }
 
 static void free_chunk(struct once_chunk *chunk) {
-    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
+    for (unsigned i = 0; i < chunk->count; i++) {
         struct once_result *result = &chunk->results[i];
         if (result->size > ONCE_INLINE_MAX && !once_is_large(result)) {
             mem_free(result->at.heap_bytes);
         }
     }
+    mem_free(chunk->results);
     mem_free(chunk);
 }
 
@@ -104,6 +107,54 @@ uint64_t once_next_expiry(const struct once *once) {
     return once->count > 0 ? once->heap[0]->expires_at_ms : 0;
 }
 
+/* --- totals ---------------------------------------------------------------------------------- */
+
+/* The fields of `change` are signed differences, which wrap around. */
+static void add_usage(struct once_usage *use, struct once_usage change) {
+    use->sessions += change.sessions;
+    use->memory += change.memory;
+    use->disk += change.disk;
+    use->footprint += change.footprint;
+    ASSERT((use->sessions | use->memory | use->disk | use->footprint) <= INT64_MAX);
+}
+
+static void charge_payer(struct once_payers *payers, struct once_payer *payer,
+                         struct once_usage change) {
+    add_usage(&payer->use, change);
+    add_usage(&payers->use, change);
+}
+
+/* Adjusts the nominal sizes of in-memory and large results, and the footprint. */
+static void count_bytes(struct once *once, struct once_session *session, int64_t memory,
+                        int64_t large, int64_t footprint) {
+    session->bytes += (uint64_t)(memory + large);
+    session->large_bytes += (uint64_t)large;
+    session->footprint += (uint64_t)footprint;
+    once->bytes += (uint64_t)(memory + large);
+    once->footprint += (uint64_t)footprint;
+    ASSERT(session->large_bytes <= session->bytes && session->bytes <= once->bytes);
+    if (session->payer != NULL) {
+        charge_payer(&once->payers, session->payer,
+                     (struct once_usage){.memory = (uint64_t)memory,
+                                         .disk = (uint64_t)large,
+                                         .footprint = (uint64_t)footprint});
+    }
+}
+
+static struct once_payer *open_payer(struct once_payers *payers, struct slice name);
+
+/* The session's usage must be zero. The payer is freed with its last session. */
+static void leave_payer(struct once_payers *payers, struct once_session *session) {
+    struct once_payer *payer = session->payer;
+    list_remove(&session->payer_link);
+    charge_payer(payers, payer, (struct once_usage){.sessions = UINT64_MAX});
+    if (payer->use.sessions == 0) {
+        ASSERT(payer->use.memory == 0 && payer->use.disk == 0 && payer->use.footprint == 0);
+        hash_table_remove(&payers->by_name, &payer->node);
+        mem_free(payer);
+    }
+}
+
 /* --- sessions -------------------------------------------------------------------------------- */
 
 static uint64_t seed_of(struct slice id) {
@@ -141,6 +192,7 @@ struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_m
     list_init(&session->changed_link);
     hash_table_insert(&once->by_id, &session->node, session->seed);
     heap_append(once, session);
+    count_bytes(once, session, 0, 0, ONCE_SESSION_FOOTPRINT);
     once->digest += header_hash(session);
     return session;
 }
@@ -148,16 +200,22 @@ struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_m
 void once_assign_payer(struct once *once, struct once_session *session, struct slice payer) {
     ASSERT(session->payer == NULL);
     once->digest -= header_hash(session);
-    session->payer = once_payers_add_session(
-        &once->payers, payer, session->bytes - session->large_bytes, session->large_bytes);
+    session->payer = open_payer(&once->payers, payer);
+    list_push(&session->payer->sessions, &session->payer_link);
+    charge_payer(&once->payers, session->payer,
+                 (struct once_usage){.sessions = 1,
+                                     .memory = session->bytes - session->large_bytes,
+                                     .disk = session->large_bytes,
+                                     .footprint = session->footprint});
     once->digest += header_hash(session);
 }
 
 void once_drop(struct once *once, struct once_session *session) {
     ASSERT(session->n_chunks == 0 && session->bytes == 0);
     once->digest -= header_hash(session);
+    count_bytes(once, session, 0, 0, -ONCE_SESSION_FOOTPRINT);
     if (session->payer != NULL) {
-        once_payers_remove_session(&once->payers, session->payer);
+        leave_payer(&once->payers, session);
     }
     hash_table_remove(&once->by_id, &session->node);
     heap_remove(once, session);
@@ -184,16 +242,13 @@ void once_update_session(struct once *once, struct once_session *session, uint64
 
 /* --- chunks ---------------------------------------------------------------------------------- */
 
-/* Adjusts the sizes of in-memory and large results by signed byte counts. */
-static void count_bytes(struct once *once, struct once_session *session, int64_t memory,
-                        int64_t large) {
-    session->bytes += (uint64_t)(memory + large);
-    session->large_bytes += (uint64_t)large;
-    once->bytes += (uint64_t)(memory + large);
-    ASSERT(session->large_bytes <= session->bytes && session->bytes <= once->bytes);
-    if (session->payer != NULL) {
-        once_payers_add_bytes(&once->payers, session->payer, memory, large);
-    }
+enum { CHUNKS_MIN = 4 };
+
+/* realloc() would leave a small block in the middle of the memory that it frees. */
+static void *shrink(void *array, size_t size) {
+    void *copy = mem_dup(array, size);
+    mem_free(array);
+    return copy;
 }
 
 /* Returns the index of the first chunk at or above `number`. Searches backward, because most
@@ -218,14 +273,14 @@ struct once_chunk *once_make_chunk(struct once *once, struct once_session *sessi
     if (at < session->n_chunks && session->chunks[at]->number == number) {
         return session->chunks[at];
     }
-    ARRAY_GROW(session->chunks, session->n_chunks, session->capacity, 4);
+    ARRAY_GROW(session->chunks, session->n_chunks, session->capacity, CHUNKS_MIN);
     memmove(session->chunks + at + 1, session->chunks + at,
             (session->n_chunks - at) * sizeof(session->chunks[0]));
     session->n_chunks++;
     struct once_chunk *chunk = mem_zalloc(1, sizeof(*chunk));
     chunk->number = number;
     session->chunks[at] = chunk;
-    count_bytes(once, session, ONCE_CHUNK_BYTES, 0);
+    count_bytes(once, session, ONCE_CHUNK_BYTES, 0, ONCE_CHUNK_FOOTPRINT);
     return chunk;
 }
 
@@ -236,17 +291,33 @@ void once_drop_chunk(struct once *once, struct once_session *session, struct onc
     session->n_chunks--;
     memmove(session->chunks + at, session->chunks + at + 1,
             (session->n_chunks - at) * sizeof(session->chunks[0]));
-    count_bytes(once, session, -ONCE_CHUNK_BYTES, 0);
-    mem_free(chunk);
+    if (session->capacity > CHUNKS_MIN && session->n_chunks < session->capacity / 4) {
+        session->capacity /= 2;
+        session->chunks = shrink(session->chunks, session->capacity * sizeof(session->chunks[0]));
+    }
+    count_bytes(once, session, -ONCE_CHUNK_BYTES, 0, -ONCE_CHUNK_FOOTPRINT);
+    free_chunk(chunk);
 }
 
 /* --- results --------------------------------------------------------------------------------- */
 
+/* Returns the index of the first result at or above `slot`. Most lookups are for the newest one. */
+static unsigned find_slot(const struct once_chunk *chunk, unsigned slot) {
+    unsigned at = chunk->count;
+    while (at > 0 && chunk->results[at - 1].slot >= slot) {
+        at--;
+    }
+    return at;
+}
+
 const struct once_result *once_find_result(const struct once_session *session, uint64_t sequence) {
     const struct once_chunk *chunk = once_find_chunk(session, sequence / ONCE_CHUNK_RESULTS);
-    const struct once_result *result =
-        chunk != NULL ? &chunk->results[sequence % ONCE_CHUNK_RESULTS] : NULL;
-    return result != NULL && result->size > 0 ? result : NULL;
+    if (chunk == NULL) {
+        return NULL;
+    }
+    unsigned slot = (unsigned)(sequence % ONCE_CHUNK_RESULTS);
+    unsigned at = find_slot(chunk, slot);
+    return at < chunk->count && chunk->results[at].slot == slot ? &chunk->results[at] : NULL;
 }
 
 uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct slice encoded) {
@@ -264,21 +335,25 @@ struct slice once_result_bytes(const struct once_result *result) {
                       result->size);
 }
 
-/* Accounts for a result's bytes outside its slot. `sign` is 1 to add it and -1 to remove it. */
+/* Accounts for a result. `sign` is 1 to add it and -1 to remove it. */
 static void count_result(struct once *once, struct once_session *session,
                          const struct once_result *result, int sign) {
     int64_t size = result->size > ONCE_INLINE_MAX ? sign * (int64_t)result->size : 0;
     bool large = once_is_large(result);
-    count_bytes(once, session, large ? 0 : size, large ? size : 0);
+    int64_t memory = large ? 0 : size;
+    count_bytes(once, session, memory, large ? size : 0, memory + sign * ONCE_RESULT_FOOTPRINT);
 }
 
 void once_put_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
                      unsigned slot, uint64_t hash, struct slice encoded, uint64_t large) {
-    struct once_result *result = &chunk->results[slot];
-    ASSERT(slot < ONCE_CHUNK_RESULTS && result->size == 0);
+    unsigned at = find_slot(chunk, slot);
+    ASSERT(slot < ONCE_CHUNK_RESULTS && (at == chunk->count || chunk->results[at].slot != slot));
     ASSERT(encoded.size > 0 && encoded.size <= UINT32_MAX);
-    result->hash = hash;
-    result->size = (uint32_t)encoded.size;
+    ARRAY_GROW(chunk->results, chunk->count, chunk->capacity, 1);
+    struct once_result *result = &chunk->results[at];
+    memmove(result + 1, result, (chunk->count - at) * sizeof *result);
+    *result =
+        (struct once_result){.hash = hash, .size = (uint32_t)encoded.size, .slot = (uint8_t)slot};
     if (once_is_large(result)) {
         ASSERT(large != 0);
         result->at.large = large;
@@ -293,19 +368,26 @@ void once_put_result(struct once *once, struct once_session *session, struct onc
     once->digest += hash;
 }
 
-void once_clear_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                       unsigned slot) {
-    struct once_result *result = &chunk->results[slot];
-    ASSERT(slot < ONCE_CHUNK_RESULTS && result->size > 0 && chunk->count > 0);
-    once->digest -= result->hash;
-    count_result(once, session, result, -1);
-    if (once_is_large(result)) {
-        session->n_large--;
-    } else if (result->size > ONCE_INLINE_MAX) {
-        mem_free(result->at.heap_bytes);
+void once_clear_results(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                        unsigned n) {
+    ASSERT(n > 0 && n <= chunk->count);
+    for (unsigned i = 0; i < n; i++) {
+        struct once_result *result = &chunk->results[i];
+        once->digest -= result->hash;
+        count_result(once, session, result, -1);
+        if (once_is_large(result)) {
+            session->n_large--;
+        } else if (result->size > ONCE_INLINE_MAX) {
+            mem_free(result->at.heap_bytes);
+        }
     }
-    *result = (struct once_result){0};
-    chunk->count--;
+    chunk->count -= n;
+    memmove(chunk->results, chunk->results + n, chunk->count * sizeof chunk->results[0]);
+    /* The footprint counts only the results that remain. */
+    if (chunk->count > 0 && chunk->count < chunk->capacity / 2) {
+        chunk->capacity = chunk->count + chunk->count / 2 + 1;
+        chunk->results = shrink(chunk->results, chunk->capacity * sizeof chunk->results[0]);
+    }
 }
 
 /* --- payers ----------------------------------------------------------------------------------- */
@@ -328,8 +410,15 @@ static struct once_payer *find_payer(const struct once_payers *payers, struct sl
     return NULL;
 }
 
-static struct once_payer *add_payer(struct once_payers *payers, struct slice name, uint64_t seed) {
-    struct once_payer *payer = mem_zalloc(1, sizeof(*payer) + name.size);
+static struct once_payer *open_payer(struct once_payers *payers, struct slice name) {
+    ASSERT(name.size > 0);
+    uint64_t seed = digest_seed(name);
+    struct once_payer *payer = find_payer(payers, name, seed);
+    if (payer != NULL) {
+        return payer;
+    }
+    payer = mem_zalloc(1, sizeof(*payer) + name.size);
+    list_init(&payer->sessions);
     payer->seed = seed;
     payer->name_size = name.size;
     memcpy(payer->name, name.data, name.size);
@@ -337,42 +426,21 @@ static struct once_payer *add_payer(struct once_payers *payers, struct slice nam
     return payer;
 }
 
-struct once_usage once_payers_usage(const struct once_payers *payers, struct slice name) {
-    const struct once_payer *payer = find_payer(payers, name, digest_seed(name));
-    return payer != NULL ? payer->use : (struct once_usage){0};
+const struct once_payer *once_payers_find(const struct once_payers *payers, struct slice name) {
+    return find_payer(payers, name, digest_seed(name));
 }
 
-static void count(struct once_usage *use, int64_t sessions, int64_t memory, int64_t disk) {
-    use->sessions += (uint64_t)sessions;
-    use->memory += (uint64_t)memory;
-    use->disk += (uint64_t)disk;
-    ASSERT(use->sessions <= INT64_MAX && use->memory <= INT64_MAX && use->disk <= INT64_MAX);
-}
-
-struct once_payer *once_payers_add_session(struct once_payers *payers, struct slice name,
-                                           uint64_t memory, uint64_t disk) {
-    ASSERT(name.size > 0);
-    uint64_t seed = digest_seed(name);
-    struct once_payer *payer = find_payer(payers, name, seed);
-    payer = payer != NULL ? payer : add_payer(payers, name, seed);
-    count(&payer->use, 1, (int64_t)memory, (int64_t)disk);
-    count(&payers->use, 1, (int64_t)memory, (int64_t)disk);
-    return payer;
-}
-
-void once_payers_remove_session(struct once_payers *payers, struct once_payer *payer) {
-    count(&payer->use, -1, 0, 0);
-    count(&payers->use, -1, 0, 0);
-    if (payer->use.sessions > 0) {
-        return;
+const struct once_payer *once_payers_largest(const struct once_payers *payers) {
+    const struct once_payer *largest = NULL;
+    HASH_EACH(struct once_payer, payer, &payers->by_name, node) {
+        if (largest == NULL || payer->use.footprint > largest->use.footprint) {
+            largest = payer;
+        }
     }
-    ASSERT(payer->use.memory == 0 && payer->use.disk == 0);
-    hash_table_remove(&payers->by_name, &payer->node);
-    mem_free(payer);
+    return largest;
 }
 
-void once_payers_add_bytes(struct once_payers *payers, struct once_payer *payer, int64_t memory,
-                           int64_t disk) {
-    count(&payer->use, 0, memory, disk);
-    count(&payers->use, 0, memory, disk);
+struct once_usage once_payers_usage(const struct once_payers *payers, struct slice name) {
+    const struct once_payer *payer = once_payers_find(payers, name);
+    return payer != NULL ? payer->use : (struct once_usage){0};
 }

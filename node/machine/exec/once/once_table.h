@@ -5,6 +5,10 @@
  * of its results are new. Results above ONCE_SMALL_MAX bytes are stored separately, and the chunk
  * holds only a reference.
  *
+ * Two sizes decide results, so both depend only on the replicated state. The *nominal* size counts
+ * each chunk as if it were full. The *footprint* estimates the memory that is allocated, and is
+ * limited from feature level 8 on.
+ *
  * once_table.c manages the memory, the totals and the digest. once_store.c and
  * persist/once_rows.c handle storage, and once.c implements the commands. */
 #pragma once
@@ -24,16 +28,26 @@
  * A payer is identified by name, because a session can be opened before its project exists and can
  * outlive it. */
 
+/* The payer for services and administrators, whose sessions write to many projects. No project can
+ * have this name. */
+#define ONCE_SERVICE_PAYER "\x01"
+
+static inline struct slice once_payer_display_name(struct slice name) {
+    return slice_equal(name, slice_of(ONCE_SERVICE_PAYER)) ? slice_of("the service") : name;
+}
+
 struct once_usage {
     uint64_t sessions;
-    uint64_t memory; /* bytes of results in memory */
+    uint64_t memory; /* the nominal size of the results in memory */
     uint64_t disk;   /* bytes of large results */
+    uint64_t footprint;
 };
 
 struct once_payer {
     struct hash_node node;
     struct once_usage use;
-    uint64_t seed; /* hash of the name */
+    struct list_node sessions; /* The order differs between replicas. */
+    uint64_t seed;             /* hash of the name */
     size_t name_size;
     uint8_t name[];
 };
@@ -45,29 +59,30 @@ struct once_payers {
 };
 
 void once_payers_free(struct once_payers *payers);
+/* Returns NULL if the named payer has no session. */
+const struct once_payer *once_payers_find(const struct once_payers *payers, struct slice name);
+/* Returns the payer with the largest footprint, or NULL. */
+const struct once_payer *once_payers_largest(const struct once_payers *payers);
 /* Returns the resources that the named payer's sessions use. */
 struct once_usage once_payers_usage(const struct once_payers *payers, struct slice name);
-/* Charges another session and its current usage to the named payer, which it returns. */
-struct once_payer *once_payers_add_session(struct once_payers *payers, struct slice name,
-                                           uint64_t memory, uint64_t disk);
-/* Removes a session whose usage is already zero. The payer is freed with its last session. */
-void once_payers_remove_session(struct once_payers *payers, struct once_payer *payer);
-/* Adjusts the payer's usage by signed byte counts. */
-void once_payers_add_bytes(struct once_payers *payers, struct once_payer *payer, int64_t memory,
-                           int64_t disk);
 
 enum {
     ONCE_CHUNK_RESULTS = 128, /* sequence numbers per chunk */
     ONCE_INLINE_MAX = 16,     /* the largest result that is stored inline, as most are */
     ONCE_SMALL_MAX = 256,     /* the largest result that is stored in the chunk's row */
-    ONCE_CHUNK_BYTES = 4096,  /* the size at which a chunk counts toward the limits */
+    ONCE_CHUNK_BYTES = 4096,  /* the nominal size of a chunk */
+    /* The footprints include the allocator's overhead and the average unused capacity. */
+    ONCE_SESSION_FOOTPRINT = 256,
+    ONCE_CHUNK_FOOTPRINT = 96,
+    ONCE_RESULT_FOOTPRINT = 48,
     /* Sessions from before feature level 2 have no payer, and have a separate limit. */
     ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
 };
 
 struct once_result {
     uint64_t hash; /* what it adds to the digest */
-    uint32_t size; /* of the encoded result; 0: none */
+    uint32_t size; /* of the encoded result */
+    uint8_t slot;  /* its sequence number modulo ONCE_CHUNK_RESULTS */
     union {
         uint8_t inline_bytes[ONCE_INLINE_MAX]; /* up to ONCE_INLINE_MAX bytes */
         uint8_t *heap_bytes;                   /* up to ONCE_SMALL_MAX; owned */
@@ -79,21 +94,24 @@ struct once_chunk {
     uint64_t row;    /* database row ID, or 0 if not stored yet */
     uint64_t number; /* holds the sequences from number * ONCE_CHUNK_RESULTS on */
     unsigned count;  /* number of results; empty chunks are removed */
+    unsigned capacity;
     bool is_changed;
-    struct once_result results[ONCE_CHUNK_RESULTS];
+    struct once_result *results; /* ordered by slot */
 };
 
 struct once_session {
     struct hash_node node;
     struct list_node changed_link; /* in once->changed */
+    struct list_node payer_link;   /* in payer->sessions */
     bool is_changed;               /* the session's own row, not only its chunks */
     uint64_t row;                  /* database row ID, or 0 if not stored yet */
     uint64_t seed;                 /* hash of the id */
     uint64_t ttl_ms;
     uint64_t expires_at_ms;
-    uint64_t low;               /* results of lower sequences are forgotten; 1 or more */
-    struct once_payer *payer;   /* NULL: opened at feature level 1 and not used since */
-    uint64_t bytes;             /* the size that counts toward the session's limit */
+    uint64_t low;             /* results of lower sequences are forgotten; 1 or more */
+    struct once_payer *payer; /* NULL: opened at feature level 1 and not used since */
+    uint64_t bytes;           /* the nominal size, which counts toward the session's limit */
+    uint64_t footprint;
     uint64_t large_bytes;       /* the part of `bytes` in large results */
     uint64_t n_large;           /* number of large results */
     size_t heap_at;             /* one-based position in the heap */
@@ -113,7 +131,8 @@ struct once {
     struct list_node changed; /* of sessions to write back */
     uint64_t last_row;        /* the last database row ID that was assigned */
     uint64_t last_large;      /* the last number assigned to a large result */
-    uint64_t bytes;           /* of all sessions */
+    uint64_t bytes;           /* the nominal size of all sessions */
+    uint64_t footprint;
     uint64_t digest;
     uint64_t counted_digest; /* the sessions' current contribution to machine_state.digest */
 };
@@ -155,9 +174,13 @@ uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct
  * `encoded.data` may be NULL. */
 void once_put_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
                      unsigned slot, uint64_t hash, struct slice encoded, uint64_t large);
-/* Removes the result in slot `slot`. */
-void once_clear_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                       unsigned slot);
+/* Removes the first `n` results of the chunk. */
+void once_clear_results(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                        unsigned n);
+static inline uint64_t once_sequence(const struct once_chunk *chunk,
+                                     const struct once_result *result) {
+    return chunk->number * ONCE_CHUNK_RESULTS + result->slot;
+}
 bool once_is_large(const struct once_result *result);
 /* The bytes of a result that is not large. */
 struct slice once_result_bytes(const struct once_result *result);
