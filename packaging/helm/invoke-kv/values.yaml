@@ -28,9 +28,10 @@ publicUrl: ""
 # Server settings; see `invoke-kvd --help-config`. For example, `replicas: 3` stores each shard on three nodes.
 config: {}
 
-# The server fits its memory settings to limits.memory, which should be at least 1Gi.
+# The server fits its memory settings to limits.memory, which should be at least 1Gi. It can use four fifths of that,
+# so requests.memory is omitted, and Kubernetes reserves the limit.
 resources:
-  requests: {cpu: "1", memory: 1Gi}
+  requests: {cpu: "1"}
   limits: {memory: 6Gi}
 
 storage:

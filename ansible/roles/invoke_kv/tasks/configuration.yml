@@ -1,3 +1,10 @@
+- name: Read the size of the host's memory
+  ansible.builtin.command:
+    argv: [sed, -n, 's/^MemTotal: *\([0-9]*\) kB$/\1/p', /proc/meminfo]
+  register: invoke_kv_memory_kib
+  changed_when: false
+  check_mode: false
+
 # A reload applies changes to the `node` lines and the placement settings, and `join` matters only when a node starts
 # without data. Any other change requires a restart.
 - name: Install the configuration
