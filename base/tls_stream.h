@@ -21,6 +21,7 @@ struct tls_stream;
 
 enum {
     TLS_FEED_MAX = 64 * 1024,
+    TLS_STREAM_BYTES = 16 * 1024, /* roughly the memory of an idle stream */
     TLS_PROTOCOL_OUTPUT_MAX = 256 * 1024,
     TLS_RECORD_SIZE = 16 * 1024, /* maximum plaintext size of a record */
     TLS_RECORD_OVERHEAD = 64,    /* maximum overhead that encryption adds to a record */

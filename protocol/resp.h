@@ -35,6 +35,8 @@ size_t resp_parser_memory(const struct resp_parser *parser);
 /* Frees the buffers of an idle parser. As in a new parser, they are allocated when input
  * arrives. */
 void resp_parser_release_buffers(struct resp_parser *parser);
+/* Frees all input, including the last command, and starts over. */
+void resp_parser_discard(struct resp_parser *parser);
 /* Returns true if the parser holds no partial or unparsed command. */
 bool resp_parser_is_idle(const struct resp_parser *parser);
 

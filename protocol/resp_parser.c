@@ -125,10 +125,7 @@ void resp_parser_free(struct resp_parser *parser) {
     if (parser == NULL) {
         return;
     }
-    args_release(parser);
-    mem_free(parser->args);
-    mem_free(parser->argv);
-    mem_free(parser->input);
+    resp_parser_discard(parser);
     mem_free(parser);
 }
 
@@ -150,6 +147,15 @@ void resp_parser_release_buffers(struct resp_parser *parser) {
     parser->next = 0;
     parser->end = 0;
     parser->scanned = 0;
+}
+
+void resp_parser_discard(struct resp_parser *parser) {
+    const struct resp_limits limits = parser->limits;
+    args_release(parser);
+    mem_free(parser->args);
+    mem_free(parser->argv);
+    mem_free(parser->input);
+    *parser = (struct resp_parser){.limits = limits, .state = STATE_START};
 }
 
 size_t resp_parser_memory(const struct resp_parser *parser) {

@@ -24,8 +24,9 @@ static enum error_code check_capacity(struct session *session, size_t size, stru
     if (transaction->words + 2 * (uint64_t)transaction->n_watched + size > LIMIT_RESP_ARGS) {
         transaction->may_be_long = session_has_level(session, MACHINE_LEVEL_6);
     }
-    uint64_t held = host->input_bytes - session->input.memory + transaction_memory(transaction) +
-                    resp_parser_memory(session->input.parser) + size;
+    uint64_t held = memory_ledger_input(&host->memory) - session->input.memory +
+                    transaction_memory(transaction) + resp_parser_memory(session->input.parser) +
+                    size;
     if (wanted > SESSION_INPUT_SLACK && held > host->limits.max_input &&
         session_limits_choose_victim(session, held) == session) {
         return error_set(error, ERROR_BUSY,

@@ -8,6 +8,7 @@
 #include "node/process/logging.h"
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 
 enum {
     /* Large values are read in parts, so that heartbeats can be sent in between. The size of a read
@@ -276,6 +277,7 @@ static bool connection_detect_tls(struct connection *connection, uint8_t first) 
     }
     if (speaks_tls) {
         connection->tls = tls_stream_accept(listener->options.tls);
+        session_memory_add_transport(connection->session, TLS_STREAM_BYTES);
     }
     connection_set_handshaking(connection, speaks_tls);
     listener_limit_handshakes(listener);

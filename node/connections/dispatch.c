@@ -9,6 +9,7 @@
 #include "node/sessions/context.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/taps.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/replies/reply_memory.h"
@@ -286,28 +287,67 @@ static bool session_may_dispatch(const struct session *session) {
            (session->ops.reads == 0 || reply_memory_has_room(session, SESSION_LARGE_REPLY));
 }
 
-static void session_count_input(struct session *session) {
-    struct session_host *host = session->host;
-    size_t memory =
-        resp_parser_memory(session->input.parser) + transaction_memory(&session->transaction);
-    session_limits_count_input(session, memory);
-    struct error error;
-    if (memory <= SESSION_INPUT_SLACK || session->closing) {
-        return;
+static size_t session_input_memory(const struct session *session) {
+    return resp_parser_memory(session->input.parser) + transaction_memory(&session->transaction);
+}
+
+/* A short header can make the parser allocate a buffer, and one read can feed thousands of lanes,
+ * so the memory cannot wait until the transport frees the session. */
+static void session_refuse_input(struct session *session, const struct error *error) {
+    session_close_at_limit(session, CLIENT_LIMIT_MEMORY, error);
+    if (!session->pending.exists) {
+        resp_parser_discard(session->input.parser);
+        session_memory_set_input(session, session_input_memory(session));
     }
-    if (host->input_bytes > host->limits.max_input) {
-        error_set(&error, ERROR_BUSY,
-                  "this node is buffering %llu bytes of incomplete commands, more than the limit "
-                  "of %llu bytes; try again later",
-                  (unsigned long long)host->input_bytes,
-                  (unsigned long long)host->limits.max_input);
-        struct session *heaviest = session_limits_choose_victim(session, host->input_bytes);
+}
+
+static void session_limit_large_input(struct session *session) {
+    struct session_host *host = session->host;
+    uint64_t input_bytes = memory_ledger_input(&host->memory);
+    struct error error;
+    if (input_bytes > host->limits.max_input) {
+        struct session *heaviest = session_limits_choose_victim(session, input_bytes);
         if (heaviest != NULL) {
+            error_set(&error, ERROR_BUSY,
+                      "this node is buffering %llu bytes of incomplete commands, more than the "
+                      "limit of %llu bytes; try again later",
+                      (unsigned long long)input_bytes, (unsigned long long)host->limits.max_input);
             session_close_at_limit(heaviest, CLIENT_LIMIT_INPUT, &error);
             session_notify(heaviest);
+            return;
         }
-    } else if (session_limits_check_memory(host, true, &error) != ERROR_NONE) {
-        session_close_at_limit(session, CLIENT_LIMIT_MEMORY, &error);
+    }
+    /* The limit on input may have ignored this session, but the node's limit does not. */
+    if ((input_bytes <= host->limits.max_input || session_memory_is_frozen(session)) &&
+        session_memory_check(session, true, &error) != ERROR_NONE) {
+        session_refuse_input(session, &error);
+    }
+}
+
+__attribute__((noinline)) static void session_charge_input(struct session *session, size_t memory) {
+    bool has_grown = memory > session->input.memory;
+    struct error error;
+    if (session->usage.project_key == 0) {
+        session_memory_update_owner(session, session_project(session));
+    }
+    session_memory_set_input(session, memory);
+    if (session->closing) {
+        return;
+    }
+    if (memory > SESSION_INPUT_SLACK) {
+        session_limit_large_input(session);
+    } else if (has_grown &&
+               (session_is_mid_command(session) || transaction_memory(&session->transaction) > 0) &&
+               session_memory_check(session, true, &error) != ERROR_NONE &&
+               session_memory_is_frozen(session)) {
+        session_refuse_input(session, &error);
+    }
+}
+
+static void session_count_input(struct session *session) {
+    size_t memory = session_input_memory(session);
+    if (memory != session->input.memory || memory > SESSION_INPUT_SLACK) {
+        session_charge_input(session, memory);
     }
 }
 
@@ -424,21 +464,52 @@ uint64_t session_idle_since_ms(const struct session *session) {
     return waits ? UINT64_MAX : session->active_ms;
 }
 
+static bool session_has_input(const struct session *session) {
+    return session->pending.exists || !resp_parser_is_idle(session->input.parser);
+}
+
+bool session_release_input(struct session *session) {
+    if (session_has_input(session)) {
+        return false;
+    }
+    resp_parser_release_buffers(session->input.parser);
+    session_count_input(session);
+    return true;
+}
+
 void session_trim(struct session *session) {
-    if (!session->pending.exists && resp_parser_is_idle(session->input.parser)) {
-        resp_parser_release_buffers(session->input.parser);
-        session_count_input(session);
+    if (session_release_input(session)) {
         return;
     }
     /* The input limit ignores small buffers, but those of all lanes can add up to gigabytes. */
     const struct session_host *host = session->host;
     struct error error;
     if (session->parent != NULL && !session->closing &&
-        host->input_bytes > host->limits.max_input &&
-        session_limits_check_memory(host, true, &error) != ERROR_NONE) {
+        memory_ledger_input(&host->memory) > host->limits.max_input &&
+        session_memory_check(session, true, &error) != ERROR_NONE) {
         session_close_at_limit(session, CLIENT_LIMIT_MEMORY, &error);
         session_notify(session);
     }
+}
+
+size_t session_unfinished_bytes(const struct session *session) {
+    size_t input = session_has_input(session) ? session->input.memory
+                                              : transaction_memory(&session->transaction);
+    return input + session->reply_memory.small + session->reply_memory.charged +
+           session->memory.subscribed_bytes;
+}
+
+void session_close_for_memory(struct session *session, const struct error *error) {
+    session_limits_reached(session->host, CLIENT_LIMIT_MEMORY, session->peer,
+                           session_project(session), error->message);
+    /* An error can be sent only as the next reply. */
+    if (session->closing || session->multiplexing != NULL || session->replies.unsent > 0 ||
+        !list_empty(&session->replies.slots)) {
+        reply_memory_evict(session, "");
+        return;
+    }
+    session_close_with_error(session, error->code, error->message);
+    session_drop(session, "");
 }
 
 struct output *session_output(struct session *session) {

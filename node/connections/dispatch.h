@@ -56,9 +56,15 @@ uint64_t session_unauthenticated_since_ms(const struct session *session);
 /* Returns the monotonic time of the last command or reply, or UINT64_MAX while the client waits for
  * a reply or has subscriptions. */
 uint64_t session_idle_since_ms(const struct session *session);
-/* Frees the buffers that an idle client does not need. At the memory limit, it closes a lane that
- * still needs one. */
+/* Frees the buffers that an idle client does not need. Returns false if the client is not idle. */
+bool session_release_input(struct session *session);
+/* Does the same. At the memory limit, it closes a lane that still needs a buffer. */
 void session_trim(struct session *session);
+/* Returns the memory of what the client has begun or not read: its incomplete commands, its
+ * transaction, its replies and its subscriptions. */
+size_t session_unfinished_bytes(const struct session *session);
+/* Ends the session without waiting for its client. */
+void session_close_for_memory(struct session *session, const struct error *error);
 
 /* Returns the output that is ready. The transport consumes it or moves it with output_append(), and
  * reports the bytes that it has sent with session_sent(). */

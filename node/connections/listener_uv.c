@@ -9,6 +9,7 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 
 enum {
     SCAN_INTERVAL_MS = 1000,
@@ -183,6 +184,7 @@ static void connection_start(struct connection *connection, const char *peer, co
     struct listener *listener = connection->listener;
     connection->session =
         session_new(listener->sessions, peer, local, connection_on_wake, connection);
+    session_memory_add_transport(connection->session, sizeof *connection);
     connection->receiving.input_ms = uv_now(listener->loop);
     connection->sent_ms = connection->receiving.input_ms;
     list_push(&listener->connections, &connection->link);

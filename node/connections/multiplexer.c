@@ -6,6 +6,7 @@
 #include "node/connections/receive_timer.h"
 #include "node/lsm/row/digest.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "protocol/frame.h"
 
@@ -87,7 +88,7 @@ static bool admit_lane(const struct multiplexer *multiplexer) {
                                "refused: too many lanes");
         return false;
     }
-    if (session_limits_check_memory(host, false, &error) != ERROR_NONE) {
+    if (session_host_check_memory(host, 0, false, &error) != ERROR_NONE) {
         session_limits_reached(host, CLIENT_LIMIT_MEMORY, parent->peer, slice_make(NULL, 0),
                                error.message);
         return false;
@@ -106,6 +107,7 @@ static struct lane *lane_open(struct multiplexer *multiplexer, uint32_t id) {
     lane->multiplexer = multiplexer;
     lane->id = id;
     lane->session = session_new_lane(multiplexer->parent, lane_on_wake, lane);
+    session_memory_add_transport(lane->session, sizeof *lane);
     list_init(&lane->mark);
     list_init(&lane->turn);
     hash_table_insert(&multiplexer->lanes, &lane->node, hash_of(multiplexer, id));
@@ -135,6 +137,8 @@ static void lane_input(struct lane *lane, struct slice input) {
         session_input_filled(lane->session, size);
         receive_timer_update(&lane->receiving, lane->session, size, lane->multiplexer->now_ms);
     }
+    /* One read can feed thousands of lanes, which must not each keep an input buffer. */
+    (void)session_release_input(lane->session);
     lane->is_paused |= !session_wants_read(lane->session);
     lane_mark(lane);
 }
@@ -293,7 +297,7 @@ void multiplexer_flush(struct multiplexer *multiplexer) {
         }
         lane_update_credit(lane);
         lane_queue_for_turn(lane);
-        session_trim(lane->session); /* Thousands of lanes must not each keep an input buffer. */
+        session_trim(lane->session);
         if (session_needs_resume(lane->session)) {
             list_move(&runnable, &lane->mark);
         }

@@ -7,6 +7,7 @@
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/drain.h"
@@ -53,7 +54,7 @@ static struct session *allocate(struct session_host *host, void (*wake)(void *da
     reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;
-    session_limits_count_input(session, resp_parser_memory(session->input.parser));
+    session_memory_open(session);
     return session;
 }
 
@@ -107,10 +108,10 @@ void session_free(struct session *session) {
     subscriptions_free(session);
     monitor_end(session);
     list_remove(&session->link);
-    ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input.memory);
+    ASSERT(host->n_sessions > 0);
     host->n_sessions--;
-    session_limits_count_input(session, 0);
     reply_memory_free(session);
+    session_memory_close(session);
     resp_parser_free(session->input.parser);
     transaction_end(&session->transaction);
     output_free(&session->replies.output);

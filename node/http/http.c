@@ -15,12 +15,14 @@ static struct http *http_new(const struct http_options *options) {
                                   .may_monitor = api_may_monitor,
                                   .refuse = api_refuse};
     pthread_mutex_init(&http->mutex, NULL);
+    pthread_mutex_init(&http->memory_mutex, NULL);
     gzip_budget_init(&http->gzip_budget);
     http_limits_init(http, config);
     atomic_init(&http->generation, 1);
     http->logins = login_cache_new();
     http->credentials = *options->credentials;
     http->audit = options->audit;
+    http->projects = options->sessions->projects;
     http->node_id = config->node_id;
     http->max_value = config->max_value;
     http->trusted_proxies = config->http_trusted_proxies;
@@ -48,6 +50,8 @@ void http_set_credentials(struct http *http, const struct credentials *credentia
 }
 
 static void http_free(struct http *http) {
+    ASSERT(http->memory.client_bytes == 0);
+    pthread_mutex_destroy(&http->memory_mutex);
     pthread_mutex_destroy(&http->mutex);
     mem_free(http->logins);
     mem_free(http->published.shards);

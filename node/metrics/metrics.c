@@ -221,6 +221,23 @@ static void write_bounds(const struct source *source, const struct row *row) {
     }
 }
 
+static void write_memory_kinds(const struct source *source, const struct row *row) {
+    for (enum memory_kind kind = 0; kind < MEMORY_KINDS; kind++) {
+        buffer_printf(source->out, "%s{kind=\"%s\"}", row->name, memory_kind_name(kind));
+        put_value(source, source->status->memory_bytes[kind]);
+    }
+}
+
+static void write_memory_holders(const struct source *source, const struct row *row) {
+    const struct memory_holders *holders = &source->status->memory_holders;
+    for (unsigned i = 0; i < holders->n && source->status->top.most > 0; i++) {
+        buffer_printf(source->out, "%s{project=\"", row->name);
+        put_label(source->out, holders->list[i].name, holders->list[i].name_size);
+        buffer_put_text(source->out, "\"}");
+        put_value(source, holders->list[i].bytes);
+    }
+}
+
 static void write_waits(const struct source *source, const struct row *row) {
     for (unsigned i = WAIT_NONE + 1; i < WAIT_REASONS; i++) {
         uint64_t ms = source->status->waited_ms[i];

@@ -14,8 +14,10 @@
 #include "node/machine/catalog/top.h"
 #include "node/metrics/bounds.h"
 #include "node/metrics/client_stats.h"
+#include "node/metrics/memory_holders.h"
 #include "node/metrics/requests.h"
 #include "node/process/memory_ceiling.h"
+#include "node/process/memory_ledger.h"
 #include "node/replica/shard.h"
 #include "node/router/router.h"
 #include "raft/log/log.h"
@@ -140,6 +142,8 @@ struct status {
     struct router_stats routed;
     uint64_t waited_ms[WAIT_REASONS];
     struct memory_ceiling memory;
+    uint64_t memory_bytes[MEMORY_KINDS];
+    struct memory_holders memory_holders;
     struct log_stats log;
 
     unsigned n_nodes;

@@ -1,15 +1,5 @@
 #include "node/process/memory_ceiling.h"
 
-/* Thresholds in sixteenths of the limit. Requests are rejected at the higher value of each pair,
- * and accepted again below the lower. */
-enum {
-    WRITES_RESUME = 11,
-    WRITES_STOP = 12,
-    READS_RESUME = 13,
-    READS_STOP = 14,
-    THRESHOLD_DENOMINATOR = 16
-};
-
 void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
     *ceiling = (struct memory_ceiling){.max = max, .level = MEMORY_ENOUGH};
 }
@@ -17,7 +7,7 @@ void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
 uint64_t memory_ceiling_used(const struct memory_ceiling *ceiling, uint64_t counted) {
     /* Freed memory may still be resident, so only a new measurement lowers the baseline. */
     uint64_t more = counted > ceiling->counted ? counted - ceiling->counted : 0;
-    return ceiling->resident + more;
+    return (ceiling->resident > ceiling->promised ? ceiling->resident : ceiling->promised) + more;
 }
 
 void memory_ceiling_measure(struct memory_ceiling *ceiling, uint64_t resident, uint64_t counted,
@@ -27,9 +17,10 @@ void memory_ceiling_measure(struct memory_ceiling *ceiling, uint64_t resident, u
     (void)memory_ceiling_level(ceiling, counted, expected);
 }
 
-static bool exceeds_threshold(const struct memory_ceiling *ceiling, uint64_t used, unsigned begins,
-                              unsigned ends, bool was_over) {
-    return used >= ceiling->max / THRESHOLD_DENOMINATOR * (was_over ? begins : ends);
+static bool exceeds_threshold(const struct memory_ceiling *ceiling, uint64_t used,
+                              enum memory_threshold resume, enum memory_threshold stop,
+                              bool was_over) {
+    return used >= memory_threshold(ceiling->max, was_over ? resume : stop);
 }
 
 enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t counted,
@@ -38,10 +29,10 @@ enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t 
         return MEMORY_ENOUGH;
     }
     uint64_t used = memory_ceiling_used(ceiling, counted) + expected;
-    if (exceeds_threshold(ceiling, used, READS_RESUME, READS_STOP,
+    if (exceeds_threshold(ceiling, used, MEMORY_READS_RESUME, MEMORY_READS_STOP,
                           ceiling->level >= MEMORY_NO_READS_OR_WRITES)) {
         ceiling->level = MEMORY_NO_READS_OR_WRITES;
-    } else if (exceeds_threshold(ceiling, used, WRITES_RESUME, WRITES_STOP,
+    } else if (exceeds_threshold(ceiling, used, MEMORY_WRITES_RESUME, MEMORY_WRITES_STOP,
                                  ceiling->level >= MEMORY_NO_WRITES)) {
         ceiling->level = MEMORY_NO_WRITES;
     } else {

@@ -1,4 +1,4 @@
-/* Decides which requests to reject as memory usage approaches max_memory.
+/* Decides when a node is short of memory; memory_blame.h then decides whom it refuses.
  *
  * Usage is the process's resident size, which includes caches, SQLite, TLS, replication and
  * malloc's free lists. It is measured periodically. In between, growth is estimated from the node's
@@ -13,13 +13,30 @@
 
 enum memory_level {
     MEMORY_ENOUGH,
-    MEMORY_NO_WRITES,         /* writes are refused */
+    MEMORY_NO_WRITES,         /* writes are refused, at least those of the largest owners */
     MEMORY_NO_READS_OR_WRITES /* key reads are refused too; status commands still work */
 };
+
+/* In sixteenths of the limit. Requests are rejected at the higher value of each pair, and accepted
+ * again below the lower. */
+enum memory_threshold {
+    MEMORY_RECLAIMED = 10, /* the usage that disconnecting clients aims for */
+    MEMORY_WRITES_RESUME = 11,
+    MEMORY_WRITES_STOP = 12,
+    MEMORY_READS_RESUME = 13,
+    MEMORY_READS_STOP = 14
+};
+
+static inline uint64_t memory_threshold(uint64_t max, enum memory_threshold threshold) {
+    return max / 16 * threshold;
+}
 
 struct memory_ceiling {
     uint64_t max; /* limit in bytes, or 0 for none */
     uint64_t resident;
+    /* A lower bound for the usage, which includes buffers that clients have not filled yet. The
+     * owner sets it before a measurement. */
+    uint64_t promised;
     uint64_t counted; /* accounted bytes when `resident` was measured */
     enum memory_level level;
 };

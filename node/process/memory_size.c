@@ -103,8 +103,7 @@ static uint64_t limit_of_line(const char *root, char *line) {
         return lowest_limit(folder, group, version_2);
     }
     (void)snprintf(folder, sizeof folder, "%s/sys/fs/cgroup/memory", root);
-    return has_word(controllers, "memory") ? lowest_limit(folder, group, version_1)
-                                           : UINT64_MAX;
+    return has_word(controllers, "memory") ? lowest_limit(folder, group, version_1) : UINT64_MAX;
 }
 
 static uint64_t within_rlimit(uint64_t size, unsigned resource) {

@@ -582,6 +582,12 @@ uint64_t router_leader_ops(const struct router *router, unsigned shard) {
            router_route(router, shard, true)->lead.n_ops;
 }
 
+uint64_t router_result_bytes(const struct router *router) {
+    enum { FORWARDED_READ_BYTES = sizeof(struct op) + 256 }; /* with a typical command */
+    return outcomes_memory(router->outcomes) + router->unsent.bytes +
+           (uint64_t)router->forwarded_reads * FORWARDED_READ_BYTES;
+}
+
 struct router_stats router_stats(const struct router *router) {
     return router->stats;
 }

@@ -41,6 +41,9 @@ struct router_port {
     bool (*disk_is_low)(void *data, unsigned shard);
     /* Returns the memory pressure, under which forwarded operations are refused. */
     enum memory_level (*memory)(void *data);
+    /* Whether a write is accepted despite MEMORY_NO_WRITES, because other projects have caused the
+     * pressure. May be NULL. */
+    bool (*is_spared)(void *data, struct slice project, size_t size);
     /* Bytes that wait to be sent to a peer. */
     uint64_t (*queued_bytes)(void *data, uint64_t node, enum peer_traffic traffic);
     /* Reports a split that the router has learned of from an operation's result. */
@@ -120,6 +123,8 @@ struct router_stats {
     uint64_t uncommitted_bytes; /* of entries that this node proposed as a leader */
 };
 struct router_stats router_stats(const struct router *router);
+/* Returns the memory of the reads and results that this node keeps for other gateways. */
+uint64_t router_result_bytes(const struct router *router);
 /* Returns the sampled time of clients' operations for each wait_reason. */
 const uint64_t *router_waited_ms(const struct router *router);
 /* Returns the latest monotonic time at which the local replica was up to date, or 0 if that is

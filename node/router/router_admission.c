@@ -1,5 +1,6 @@
 /* Decides whether the leader has the disk space, memory and feature level for an operation. The
  * operation itself has been validated by then (node/machine/codec/admission.h). */
+#include "node/machine/codec/project_name.h"
 #include "node/machine/codec/reserve.h"
 #include "node/router/router_admission_internal.h"
 #include "node/router/router_internal.h"
@@ -124,6 +125,11 @@ static bool only_clears(struct slice command) {
            !command_includes_trait(command, TRAIT_GROWS);
 }
 
+static bool is_spared(const struct router_port *port, struct slice command) {
+    return port->is_spared != NULL &&
+           port->is_spared(port->data, project_owner(command_view(command).project), command.size);
+}
+
 /* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
  * exempt, because they are tiny and resolve unknown outcomes. */
 bool lead_lacks_memory(const struct route *route, const struct forward *forward) {
@@ -134,5 +140,5 @@ bool lead_lacks_memory(const struct route *route, const struct forward *forward)
     enum memory_level level = port->memory(port->data);
     return level >= MEMORY_NO_READS_OR_WRITES ||
            (level >= MEMORY_NO_WRITES && (forward->flags & FORWARD_WRITE) != 0 &&
-            !only_clears(forward->command));
+            !only_clears(forward->command) && !is_spared(port, forward->command));
 }

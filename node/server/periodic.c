@@ -1,9 +1,11 @@
 /* The tasks that run on every tick, and those that run twice a second. */
+#include "base/checked.h"
 #include "node/cluster/relay/census.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/level_wait.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/observe/statistics.h"
@@ -31,6 +33,7 @@ static void check_disk(struct server *server) {
 
 static void check_memory(struct server *server, uint64_t now_ms) {
     memory_monitor_update(server->memory_monitor, now_ms);
+    http_set_blame(server->http, &server->sessions.blame);
     uint64_t resident = memory_monitor_ceiling(server->memory_monitor)->resident;
     SHARD_SET_EACH (i, shards_active(server->shards)) {
         death_watch_check_memory(shard_death_watch(shards_get(server->shards, i)), resident);
@@ -40,7 +43,7 @@ static void check_memory(struct server *server, uint64_t now_ms) {
 /* Whether nothing was written since the last tick, and no entry or request is pending. */
 static bool is_idle(struct server *server) {
     bool is_applying = false;
-    uint64_t activity = server->sessions.input_bytes + server->sessions.reply_bytes;
+    uint64_t activity = server->sessions.memory.client_bytes;
     SHARD_SET_EACH (i, shards_active(server->shards)) {
         activity += group_last_index(shards_group(server->shards, i));
         is_applying |= shard_is_applying(shards_get(server->shards, i));
@@ -108,6 +111,10 @@ static void run_period(struct server *server, uint64_t now_ms) {
                            disk_usage(server->disk)->is_tight);
     }
     collector_scan_projects(server->collector, now_ms);
+    collector_rank_memory(server->collector, &server->sessions.memory);
+    if (checks_enabled()) {
+        session_host_recount_memory(&server->sessions);
+    }
     http_publish_status(server->http, server_status(server));
     server_notify(server, now_ms);
 }
@@ -126,6 +133,7 @@ void server_on_tick(struct server *server) {
     server->sessions.is_level_rising |= is_bootstrapping;
     level_wait_update(&server->sessions);
     standalone_wait_update(&server->sessions);
+    http_report_memory(server->http, &server->sessions.memory, period_is_over);
     server->is_idle = is_idle(server);
     fences_update(server->fences);
     server_update_restored_id(server);

@@ -179,6 +179,14 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
     return ERROR_NONE;
 }
 
+/* A peer has one such queue for each kind of traffic. */
+static uint64_t link_queue_bytes(const struct config *config) {
+    enum { MEMORY_DIVISOR = 32, LINK_QUEUE_BYTES_MIN = 8 << 20 };
+    uint64_t bytes = config_usable_memory(config) / MEMORY_DIVISOR;
+    bytes = bytes > LINK_QUEUE_BYTES_MIN ? bytes : LINK_QUEUE_BYTES_MIN;
+    return bytes < THRESHOLD(LINK_QUEUE_BYTES) ? bytes : THRESHOLD(LINK_QUEUE_BYTES);
+}
+
 static enum error_code open_peers(struct server *server, struct error *error) {
     const struct config *config = server->local.config;
     struct peer_address nodes[LIMIT_NODES];
@@ -187,7 +195,7 @@ static enum error_code open_peers(struct server *server, struct error *error) {
                                     .identity = local_handshake(&server->local),
                                     .boot = server->local.identity.boot,
                                     .nodes = nodes,
-                                    .queue_bytes = THRESHOLD(LINK_QUEUE_BYTES),
+                                    .queue_bytes = link_queue_bytes(config),
                                     .reconnect_min_ms = LINK_RECONNECT_MIN_MS,
                                     .reconnect_max_ms = LINK_RECONNECT_MAX_MS,
                                     .tls = server->tls.peers,
@@ -274,7 +282,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                           .ops = ROUTER_INFLIGHT_OPS_MAX,
                                           .op_bytes = config->max_memory_inflight,
                                           .names = config->max_memory_inflight};
-    server->sessions.projects = project_limits_new(seed);
+    server->sessions.projects = project_limits_new(seed, &server->sessions.memory);
     project_limits_set_totals(server->sessions.projects, &shares);
     server->sessions.meters =
         meters_open(&server->sessions, config->data_dir,
@@ -368,6 +376,7 @@ static void free_server(struct local_node *local) {
     archive_free(server->archive);
     observer_free(server->observer);
     memory_monitor_free(server->memory_monitor);
+    memory_ledger_free(&server->sessions.memory);
     recorder_free(server->recorder);
     collector_free(server->collector);
     coordinator_free(server->coordinator);

@@ -27,8 +27,8 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->connections_max = server->local.config->max_connections;
     to->blocked_clients = waiters_count(host->waiters);
     to->operations = host->n_operations;
-    to->input_bytes = host->input_bytes;
-    to->reply_bytes = host->reply_bytes;
+    to->input_bytes = memory_ledger_input(&host->memory);
+    to->reply_bytes = memory_ledger_replies(&host->memory);
     to->clients = host->stats;
     to->bounds = host->bounds;
     to->logins = *logins_stats(server->sessions.logins);
@@ -46,7 +46,6 @@ static void gather_clients(const struct server *server, struct status *to) {
 static void gather_resources(const struct server *server, struct status *to) {
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_SELF, &usage);
-    to->memory = *memory_monitor_ceiling(server->memory_monitor);
     to->digest_mismatches = digests_mismatches(server->digests);
     to->resident_peak_bytes = (uint64_t)usage.ru_maxrss * 1024;
     to->slow_loop_steps = slow_steps_count(SLOW_STEP_LOOP);
@@ -76,6 +75,7 @@ const struct status *server_status(void *data) {
     to->level_rises_ms = upgrade_finalizes_in_ms(server->upgrade);
     gather_clients(server, to);
     gather_resources(server, to);
+    memory_monitor_fill_status(server->memory_monitor, to);
     ledger_fill_status(server->ledger, to);
     archive_fill_status(server->archive, to);
     healer_fill_status(server->healer, to);

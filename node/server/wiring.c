@@ -10,6 +10,7 @@
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/observe/meters.h"
+#include "node/sessions/shared/project_limits.h"
 #include "os/clock.h"
 #include "raft/core/messages.h"
 
@@ -201,6 +202,13 @@ static enum memory_level router_memory(void *data) {
     return memory_monitor_level(((struct server *)data)->memory_monitor, &used, &max);
 }
 
+static bool router_is_spared(void *data, struct slice project, size_t size) {
+    const struct session_host *host = &((struct server *)data)->sessions;
+    uint64_t held =
+        memory_ledger_held_in_total(&host->memory, project_limits_key(host->projects, project));
+    return !memory_blame_refuses(&host->blame, MEMORY_NO_WRITES, held + size, true);
+}
+
 static void router_on_work(void *data, struct slice project, uint64_t index, uint64_t units) {
     meters_add(((struct server *)data)->sessions.meters, project, index, USAGE_WORK, units);
 }
@@ -217,6 +225,7 @@ static void router_broadcast(void *data, unsigned level, uint8_t type, struct sl
 struct router_port server_router_port(struct server *server) {
     return (struct router_port){.data = server,
                                 .memory = router_memory,
+                                .is_spared = router_is_spared,
                                 .now_ms = server_now,
                                 .send = port_send,
                                 .broadcast = router_broadcast,

@@ -12,7 +12,7 @@
 #include "base/list.h"
 #include "node/feed/channel_index.h"
 #include "node/metrics/bounds.h"
-#include "node/process/memory_ceiling.h"
+#include "node/process/memory_blame.h"
 #include "node/sessions/auth/logins.h"
 #include "protocol/slot_map.h"
 
@@ -254,9 +254,9 @@ enum { RENDERING_QUEUES = 4 };
 /* The host must outlive its sessions and their operations. Set its optional modules before creating
  * the first session. Only the event loop uses it.
  *
- * `n_sessions`, `n_lanes`, `input_bytes`, `reply_bytes` and `charged_reply_bytes` are sums over
- * `sessions`, and freeing a session subtracts its part. Operations can outlive their session, so
- * `n_operations` can be positive without any session. Without a session, `spare_slots` is empty.
+ * Freeing a session subtracts its part from `n_sessions`, `n_lanes` and `memory`. Operations can
+ * outlive their session, so `n_operations` can be positive without any session. Without a session,
+ * `spare_slots` is empty.
  *
  * `backlogged` and `reply_waiters` are subsets of `sessions`. The fields `iteration_*` are valid
  * for the current `turn` only. */
@@ -306,10 +306,9 @@ struct session_host {
     uint64_t turn;                /* counts loop iterations */
     uint64_t iteration_feed_work; /* see subscriptions_have_budget() */
     uint64_t last_id;
-    uint64_t input_bytes; /* held by the parsers */
-    uint64_t reply_bytes; /* replies not sent yet, of all sessions */
+    struct memory_ledger memory;
+    struct memory_blame blame; /* port.memory() updates this */
     /* See reply_memory.h. Both lists hold sessions, oldest first. */
-    uint64_t charged_reply_bytes;
     uint64_t largest_reply_bytes; /* of the arrays rendered since nothing was last charged */
     struct list_node backlogged;
     struct list_node reply_waiters;

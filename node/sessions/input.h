@@ -8,8 +8,7 @@ struct verb;
 struct session_input {
     struct resp_parser *parser;
     bool has_ended;
-    uint64_t project_key; /* the project that is charged for `memory`, or 0 */
-    size_t memory;        /* counted in host->input_bytes */
+    size_t memory; /* see session_memory_set_input() */
 };
 
 struct pending_command {

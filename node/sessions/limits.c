@@ -4,6 +4,7 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/statistics.h"
 #include "node/sessions/shared/project_limits.h"
@@ -75,36 +76,6 @@ static uint64_t now_us(const struct session *session) {
     return session->running ? session->run_us : 1000 * port->now_ms(port->data);
 }
 
-/* A session joins its project only with its first complete command, which for an HTTP request is
- * the very command that is being received. */
-static uint64_t input_key(const struct session *session) {
-    if (session->usage.project_key != 0) {
-        return session->usage.project_key;
-    }
-    if (session->access.role == ROLE_NONE) {
-        return PROJECT_LIMITS_NO_PROJECT;
-    }
-    return session->access.role == ROLE_ADMIN
-               ? PROJECT_LIMITS_ADMINS
-               : project_limits_key(session->host->projects, session_project(session));
-}
-
-void session_limits_count_input(struct session *session, size_t memory) {
-    struct session_host *host = session->host;
-    if (session->input.project_key != 0) {
-        project_limits_charge_input(host->projects, session->input.project_key,
-                                    -(int64_t)session->input.memory, now_us(session));
-        session->input.project_key = 0;
-    }
-    if (memory > SESSION_INPUT_SLACK && host->projects != NULL) {
-        session->input.project_key = input_key(session);
-        project_limits_charge_input(host->projects, session->input.project_key, (int64_t)memory,
-                                    now_us(session));
-    }
-    host->input_bytes += memory - session->input.memory;
-    session->input.memory = memory;
-}
-
 /* Returns the input of the session that closing it would reclaim. Small buffers are never
  * reclaimed, so counting them would let one project's connections displace another's commands. */
 static uint64_t reclaimable_input(const struct session *session, const struct session *growing,
@@ -114,17 +85,16 @@ static uint64_t reclaimable_input(const struct session *session, const struct se
 }
 
 static uint64_t project_input(const struct session *session, const struct session *exempt) {
-    if (session->host->projects == NULL) {
-        return 0;
-    }
-    uint64_t key = input_key(session);
-    uint64_t held = project_limits_input_bytes(session->host->projects, key);
-    return exempt != NULL && exempt->input.project_key == key ? held - exempt->input.memory : held;
+    const struct memory_account *account = session->memory.account;
+    bool has_exempt = exempt != NULL && exempt->memory.account == account &&
+                      exempt->input.memory > SESSION_INPUT_SLACK;
+    return account->bytes[MEMORY_LARGE_INPUT] - (has_exempt ? exempt->input.memory : 0);
 }
 
 struct session *session_limits_choose_victim(struct session *session, uint64_t held) {
     struct session_host *host = session->host;
-    uint64_t growth = held > host->input_bytes ? held - host->input_bytes : 0;
+    uint64_t input_bytes = memory_ledger_input(&host->memory);
+    uint64_t growth = held > input_bytes ? held - input_bytes : 0;
     const struct session *exempt = NULL;
     uint64_t total = 0, exempt_memory = 0;
     LIST_EACH(const struct session, other, &host->sessions, link) {
@@ -157,10 +127,9 @@ struct session *session_limits_choose_victim(struct session *session, uint64_t h
     return heaviest;
 }
 
-/* Also transfers the charge for the session's input to the new project. */
-static void set_project(struct session *session, uint64_t key) {
+static void set_project(struct session *session, uint64_t key, struct slice project) {
     session->usage.project_key = key;
-    session_limits_count_input(session, session->input.memory);
+    session_memory_update_owner(session, project);
 }
 
 void session_limits_leave(struct session *session) {
@@ -169,7 +138,7 @@ void session_limits_leave(struct session *session) {
             project_limits_disconnect(session->host->projects, session->usage.connection_key);
         }
         session->usage.connection_key = 0;
-        set_project(session, 0);
+        set_project(session, 0, session_project(session));
     }
 }
 
@@ -193,12 +162,14 @@ static uint64_t multiplexed_key(uint64_t project_key) {
     return digest_mix(project_key) | UINT64_C(1) << 63;
 }
 
-static bool try_charge_parent(const struct session *lane, uint64_t project_key) {
+static bool try_charge_parent(const struct session *lane, uint64_t project_key,
+                              struct slice project) {
     struct session_usage *usage = &lane->parent->usage;
     uint64_t key = multiplexed_key(project_key);
     if (usage->connection_key == 0 &&
         project_limits_move_connection(lane->host->projects, 0, key, 0, now_us(lane))) {
         usage->connection_key = key;
+        session_memory_update_owner(lane->parent, project);
     }
     return usage->connection_key != 0;
 }
@@ -238,7 +209,7 @@ static bool try_enter(struct session *session, struct slice project) {
     }
     uint64_t key = project_limits_key(host->projects, project);
     if (session->parent != NULL) {
-        if (!try_charge_parent(session, key)) {
+        if (!try_charge_parent(session, key, project)) {
             return false;
         }
         usage->connection_key = key;
@@ -254,7 +225,7 @@ static bool try_enter(struct session *session, struct slice project) {
         }
         usage->connection_key = key;
     }
-    set_project(session, key);
+    set_project(session, key, project);
     return true;
 }
 
@@ -266,7 +237,7 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
 void session_limits_follow_project(struct session *session) {
     struct slice project = session_project(session);
     if (project.size == 0 || !try_enter(session, project)) {
-        set_project(session, 0);
+        set_project(session, 0, project);
     }
 }
 
@@ -422,48 +393,28 @@ bool session_limits_may_subscribe(struct call *call) {
     return false;
 }
 
-void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t bytes) {
-    if (key != 0) {
-        project_limits_charge_pubsub(session->host->projects, key, bytes, now_us(session));
-    }
-}
-
-void session_limits_charge_tracking(struct session *session, uint64_t key, int64_t bytes) {
-    if (key != 0) {
-        project_limits_charge_tracking(session->host->projects, key, bytes, now_us(session));
-    }
-}
-
 /* ---- memory ---- */
-
-enum error_code session_limits_check_memory(const struct session_host *host, bool is_write,
-                                            struct error *error) {
-    const struct session_port *port = &host->port;
-    uint64_t used = 0, max = 0;
-    if (port->memory == NULL) {
-        return ERROR_NONE;
-    }
-    enum memory_level refused_from = is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES;
-    if (port->memory(port->data, &used, &max) < refused_from) {
-        return ERROR_NONE;
-    }
-    return error_set(error, ERROR_BUSY,
-                     "this node uses %llu MiB of memory, close to its limit of %llu MiB "
-                     "(max_memory); try again later",
-                     (unsigned long long)(used / MIB), (unsigned long long)(max / MIB));
-}
 
 static bool is_clear(const struct verb *verb) {
     return verb->name[0] == 'f' &&
            (strcmp(verb->name, "flushall") == 0 || strcmp(verb->name, "flushdb") == 0);
 }
 
-/* A clear counts as a read, because it may be the only way to free a memtable on a full disk. */
+/* A clear may be the only way to free a memtable on a full disk. */
+static bool frees_memory(const struct verb *verb) {
+    return is_clear(verb) || strstr(verb->name, "unsubscribe") != NULL;
+}
+
+/* A command that frees memory counts as a read of a project that holds nothing. */
 static bool admit_memory(struct call *call, const struct verb *verb) {
     struct session *session = call->session;
-    bool is_write = (verb->flags & VERB_WRITE) != 0 && !is_clear(verb);
     struct error error;
-    if (session_limits_check_memory(session->host, is_write, &error) == ERROR_NONE) {
+    if (session->usage.project_key == 0) {
+        session_memory_update_owner(session, session_project(session));
+    }
+    if (session_memory_check(session, (verb->flags & VERB_WRITE) != 0, &error) == ERROR_NONE ||
+        (frees_memory(verb) &&
+         session_host_check_memory(session->host, 0, false, &error) == ERROR_NONE)) {
         return true;
     }
     call_error(call, error.code, "%s", error.message);

@@ -40,22 +40,13 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
 void session_limits_follow_project(struct session *session);
 /* Counts a refused request, if the session may use its project. */
 void session_limits_count_refusal(struct session *session);
-/* Returns ERROR_BUSY while the node is close to max_memory. */
-enum error_code session_limits_check_memory(const struct session_host *host, bool is_write,
-                                            struct error *error);
 /* Stops charging the connection to its project. */
 void session_limits_leave(struct session *session);
 
 /* Returns false, and replies with an error, if the project may not add subscriptions or blocked
  * clients, which share one limit. */
 bool session_limits_may_subscribe(struct call *call);
-/* Adjusts the subscription memory of the project with this key. Does nothing for key 0. */
-void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t bytes);
-/* Does the same for the memory of tracked keys. */
-void session_limits_charge_tracking(struct session *session, uint64_t key, int64_t bytes);
 
-/* Records how much memory the session's incomplete commands use now. */
-void session_limits_count_input(struct session *session, size_t memory);
 /* Chooses the session to close if `session` grows until all input uses `held` bytes: `session`
  * itself if its project holds the most, or else the largest of the project that does. Returns NULL
  * if the limit is not exceeded. Buffers up to SESSION_INPUT_SLACK do not count, nor does one

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/process/memory_blame.h"
 #include "node/process/release.h"
 #include "node/telemetry/health.h"
 #include "os/clock.h"
@@ -468,6 +469,24 @@ void collector_scan_projects(struct collector *collector, uint64_t now_ms) {
         shard->projects_near_quota = top->near_quota;
         for (unsigned k = 0; k < top->n; k++) {
             machine_top_add(all, &top->entries[k]);
+        }
+    }
+}
+
+void collector_rank_memory(struct collector *collector, const struct memory_ledger *ledger) {
+    struct memory_holders *holders = &collector->status.memory_holders;
+    holders->n = 0;
+    HASH_EACH(struct memory_account, account, &ledger->accounts, node) {
+        if (account->total_bytes > MEMORY_LITTLE_BYTES && account->name_size > 0) {
+            memory_holders_add(holders, slice_make(account->name, account->name_size),
+                               account->total_bytes);
+        }
+    }
+    for (unsigned i = 0; i < shards_count(collector->shards); i++) {
+        const struct machine_top *top = collector->largest_projects[i];
+        if (top != NULL && top->once_payer.used_bytes > MEMORY_LITTLE_BYTES) {
+            memory_holders_add(holders, slice_make(top->once_payer.name, top->once_payer.name_size),
+                               top->once_payer.used_bytes);
         }
     }
 }

@@ -21,3 +21,5 @@ struct status *collector_refresh(struct collector *collector);
 void collector_scan_projects(struct collector *collector, uint64_t now_ms);
 /* Records why a peer refused this node, and logs the reason if it is new. */
 void collector_on_refused(struct collector *collector, uint64_t node, const char *reason);
+/* Finds the largest holders of memory, including the idempotency sessions of the latest scans. */
+void collector_rank_memory(struct collector *collector, const struct memory_ledger *ledger);

@@ -91,6 +91,20 @@ static void put_refusals(const struct health *health, uint64_t now_ms, struct bu
     }
 }
 
+/* INFO omits these lines, because tenants can read it. */
+static void put_memory(const struct status *status, struct buffer *out) {
+    for (enum memory_kind kind = 0; kind < MEMORY_KINDS; kind++) {
+        buffer_printf(out, "memory_kind:%" PRIu64 " %s\r\n", status->memory_bytes[kind],
+                      memory_kind_name(kind));
+    }
+    /* A project's name has no control characters. */
+    for (unsigned i = 0; i < status->memory_holders.n; i++) {
+        const struct memory_holder *holder = &status->memory_holders.list[i];
+        buffer_printf(out, "memory_holder:%" PRIu64 " %.*s\r\n", holder->bytes,
+                      (int)holder->name_size, (const char *)holder->name);
+    }
+}
+
 /* The members of a shard and their lag, which only the leader knows. */
 static void put_members(const struct status_shard *shard, unsigned number, struct buffer *out) {
     buffer_printf(out, "members%u:changing=%d", number, shard->is_changing);
@@ -238,6 +252,7 @@ void health_write_report(const struct health *health, const struct status *statu
     for (size_t i = 0; i < sizeof info_sections / sizeof info_sections[0]; i++) {
         info_write(out, status, info_sections[i]);
     }
+    put_memory(status, out);
     put_shards(status, out);
     put_corruption_times(status, out);
     if (status->n_shards > 0 && status->shards[0].knows_time) {

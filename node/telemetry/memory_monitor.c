@@ -6,9 +6,18 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/connections/memory_reclaim.h"
 #include "os/clock.h"
 
-enum { TRIM_AGAIN_MS = 1000 };
+enum {
+    TRIM_AGAIN_MS = 1000,
+    /* Clients get this long to finish what they have begun, unless the usage keeps rising. */
+    RECLAIM_AFTER_MS = 2000,
+    RECLAIM_AGAIN_MS = 100,
+    BLAME_STEPS =
+        64, /* The blame is decided again when the usage rises by this part of the limit. */
+    OPERATION_BYTES = sizeof(struct op) + 256 /* with its session's slot for the reply */
+};
 
 struct memory_monitor {
     const struct local_node *local;
@@ -18,6 +27,9 @@ struct memory_monitor {
     struct memory_ceiling ceiling;
     int statm; /* -1 if it could not be opened */
     uint64_t trimmed_ms;
+    uint64_t blamed_bytes; /* the usage when the blame was decided */
+    uint64_t reclaim_ms;   /* when to disconnect clients, or 0 while they are not to blame */
+    uint64_t reclaimed_ms;
     uint64_t busy_seen; /* the router's refusals that are already counted */
     uint64_t pressed_seen;
 };
@@ -66,7 +78,8 @@ static uint64_t read_resident(const struct memory_monitor *monitor) {
 /* The memory that grows with traffic and is known without a measurement. */
 static uint64_t counted_bytes(const struct memory_monitor *monitor) {
     struct router_stats routed = router_stats(monitor->router);
-    return monitor->sessions->input_bytes + monitor->sessions->reply_bytes + routed.inflight_bytes +
+    const struct memory_ledger *ledger = &monitor->sessions->memory;
+    return ledger->client_bytes - ledger->bytes[MEMORY_REQUESTS] + routed.inflight_bytes +
            routed.uncommitted_bytes;
 }
 
@@ -75,9 +88,35 @@ static uint64_t expected_bytes(const struct memory_monitor *monitor) {
     return router_stats(monitor->router).inflight_bytes;
 }
 
+__attribute__((cold, noinline)) static void decide_blame(struct memory_monitor *monitor,
+                                                         uint64_t used) {
+    struct session_host *host = monitor->sessions;
+    bool is_short = monitor->ceiling.level != MEMORY_ENOUGH;
+    monitor->blamed_bytes = is_short ? used : 0;
+    host->blame = is_short ? memory_blame_decide(&host->memory, used, monitor->ceiling.max)
+                           : (struct memory_blame){0};
+}
+
+/* A client can announce a value, and fill its buffer later without another check. Most of an
+ * ordinary connection's buffer is never used, so only the large owners count. */
+static uint64_t promised_bytes(const struct memory_monitor *monitor) {
+    const struct memory_ledger *ledger = &monitor->sessions->memory;
+    uint64_t max = monitor->ceiling.max;
+    uint64_t stored =
+        ledger->bytes[MEMORY_ONCE] + ledger->bytes[MEMORY_ROWS] + ledger->bytes[MEMORY_FEED];
+    bool matters = max > 0 && ledger->client_bytes > memory_client_allowance(max);
+    return matters ? stored + memory_surplus(ledger) : 0;
+}
+
+static uint64_t used_bytes(const struct memory_monitor *monitor) {
+    return memory_ceiling_used(&monitor->ceiling, counted_bytes(monitor));
+}
+
 static void measure(struct memory_monitor *monitor) {
+    monitor->ceiling.promised = promised_bytes(monitor);
     memory_ceiling_measure(&monitor->ceiling, read_resident(monitor), counted_bytes(monitor),
                            expected_bytes(monitor));
+    decide_blame(monitor, used_bytes(monitor) + expected_bytes(monitor));
 }
 
 /* malloc may keep freed memory resident, which would make the node refuse work needlessly.
@@ -114,9 +153,34 @@ static void count_refusals(struct memory_monitor *monitor) {
     }
 }
 
+static void reclaim(struct memory_monitor *monitor, uint64_t now_ms) {
+    const struct memory_ceiling *ceiling = &monitor->ceiling;
+    if (!monitor->sessions->blame.is_strict) {
+        monitor->reclaim_ms = 0;
+        return;
+    }
+    if (monitor->reclaim_ms == 0) {
+        monitor->reclaim_ms = now_ms + RECLAIM_AFTER_MS;
+    }
+    uint64_t used = used_bytes(monitor);
+    bool is_urgent = used >= memory_threshold(ceiling->max, MEMORY_READS_RESUME);
+    if ((is_urgent || now_ms >= monitor->reclaim_ms) &&
+        now_ms >= monitor->reclaimed_ms + RECLAIM_AGAIN_MS) {
+        monitor->reclaimed_ms = now_ms;
+        if (memory_reclaim(monitor->sessions, used, ceiling->max)) {
+            monitor->trimmed_ms = 0; /* The next decision must see the effect of this one. */
+        }
+    }
+}
+
 void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms) {
     enum memory_level before = monitor->ceiling.level;
+    bool spared_others = monitor->sessions->blame.spares_others;
     measure(monitor);
+    /* What the largest owners have just freed must not count against the others. */
+    if (spared_others && !monitor->sessions->blame.spares_others) {
+        monitor->trimmed_ms = 0;
+    }
     if (monitor->ceiling.level != MEMORY_ENOUGH) {
         trim(monitor, now_ms);
     } else if (monitor->ceiling.max > 0 && monitor->ceiling.resident > monitor->ceiling.max / 2) {
@@ -126,7 +190,30 @@ void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms) {
         say_info("memory pressure ended", "resident_bytes=%" PRIu64 " max_memory=%" PRIu64,
                  monitor->ceiling.resident, monitor->local->config->max_memory);
     }
+    reclaim(monitor, now_ms);
     count_refusals(monitor);
+}
+
+void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *status) {
+    uint64_t *bytes = monitor->sessions->memory.bytes;
+    const struct router_stats routed = router_stats(monitor->router);
+    bytes[MEMORY_ONCE] = bytes[MEMORY_ROWS] = bytes[MEMORY_PEERS] = 0;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        bytes[MEMORY_ONCE] += status->shards[i].state.session_memory_bytes;
+        bytes[MEMORY_ROWS] += status->shards[i].state.row_memory_bytes;
+    }
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        bytes[MEMORY_PEERS] += status->nodes[i].queued_bytes;
+    }
+    bytes[MEMORY_FEED] = status->feed_bytes;
+    bytes[MEMORY_LOG] = status->log.cache_bytes + status->log.queued_bytes;
+    bytes[MEMORY_RESULTS] = router_result_bytes(monitor->router);
+    /* The requests of administrators and of the node itself belong to no project. */
+    uint64_t owned = bytes[MEMORY_REQUESTS];
+    bytes[MEMORY_ROUTING] = routed.inflight * OPERATION_BYTES +
+                            (routed.inflight_bytes > owned ? routed.inflight_bytes - owned : 0);
+    memcpy(status->memory_bytes, bytes, sizeof status->memory_bytes);
+    status->memory = monitor->ceiling;
 }
 
 enum memory_level memory_monitor_level(struct memory_monitor *monitor, uint64_t *used,
@@ -137,5 +224,11 @@ enum memory_level memory_monitor_level(struct memory_monitor *monitor, uint64_t 
     uint64_t counted = counted_bytes(monitor);
     *used = memory_ceiling_used(&monitor->ceiling, counted);
     *max = monitor->ceiling.max;
-    return memory_ceiling_level(&monitor->ceiling, counted, expected_bytes(monitor));
+    uint64_t expected = expected_bytes(monitor);
+    enum memory_level level = memory_ceiling_level(&monitor->ceiling, counted, expected);
+    /* Only a measurement shows freed memory, so only a rise changes the blame in between. */
+    if (level != MEMORY_ENOUGH && *used + expected > monitor->blamed_bytes + *max / BLAME_STEPS) {
+        decide_blame(monitor, *used + expected);
+    }
+    return level;
 }

@@ -1,5 +1,6 @@
 #include "protocol/health/cluster_health.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "protocol/health/expiry.h"
@@ -271,6 +272,39 @@ static void check_fitness(struct evaluation *evaluation, const struct node_info 
         REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_UNSTABLE, .node = node->id,
                .seconds = node->unstable_s);
     }
+}
+
+static const struct memory_part *largest_part(const struct memory_parts *parts) {
+    const struct memory_part *largest = NULL;
+    for (unsigned i = 0; i < parts->n; i++) {
+        if (largest == NULL || parts->list[i].bytes > largest->bytes) {
+            largest = &parts->list[i];
+        }
+    }
+    return largest;
+}
+
+/* Such a node still replicates, and a restart with more memory is one of the remedies. */
+static void check_memory(struct evaluation *evaluation, const struct node_info *node) {
+    if (!node->is_up || node->memory_pressure == 0 || evaluation->criteria->is_for_maintenance) {
+        return;
+    }
+    const struct memory_part *kind = largest_part(&node->memory_kinds);
+    const struct memory_part *holder = largest_part(&node->memory_holders);
+    struct buffer detail = {0};
+    buffer_printf(&detail, "it uses %" PRIu64 " of %" PRIu64 " MiB", node->memory_bytes / MIB,
+                  node->memory_max_bytes / MIB);
+    if (kind != NULL) {
+        buffer_printf(&detail, ", with %" PRIu64 " MiB for %s", kind->bytes / MIB, kind->name);
+    }
+    if (holder != NULL) {
+        buffer_printf(&detail, "; the largest holder, with %" PRIu64 " MiB, is '%s'",
+                      holder->bytes / MIB, holder->name);
+    }
+    buffer_put_u8(&detail, '\0');
+    REPORT(evaluation, HEALTH_DEGRADED, REASON_MEMORY_SHORT, .node = node->id,
+           .detail = (const char *)detail.data);
+    buffer_free(&detail);
 }
 
 static void check_drain(struct evaluation *evaluation, uint64_t id) {
@@ -854,6 +888,7 @@ static enum health evaluate(const struct cluster_info *cluster,
         if (counts[i]) {
             check_node(&evaluation, node);
             check_fitness(&evaluation, node);
+            check_memory(&evaluation, node);
             check_drain(&evaluation, node->id);
             check_replicas(&evaluation, node);
             check_corrupt_replicas(&evaluation, node);

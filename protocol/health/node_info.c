@@ -177,6 +177,42 @@ static bool parse_backups(struct node_info *node, struct slice name, struct slic
     return true;
 }
 
+/* Parses "BYTES NAME". A later report replaces the size of the same name. */
+static void parse_memory_part(struct memory_parts *parts, struct slice words) {
+    char name[LIMIT_PROJECT_NAME + 1];
+    uint64_t bytes = read_number(slice_cut(&words, ' '));
+    copy_words(name, sizeof name, words);
+    unsigned i = 0;
+    while (i < parts->n && strcmp(parts->list[i].name, name) != 0) {
+        i++;
+    }
+    if (i == INFO_MEMORY_PARTS) {
+        return;
+    }
+    if (i == parts->n) {
+        parts->list[parts->n++].name = mem_strdup(name);
+    }
+    parts->list[i].bytes = bytes;
+}
+
+static void free_memory_parts(struct memory_parts *parts) {
+    while (parts->n > 0) {
+        mem_free(parts->list[--parts->n].name);
+    }
+}
+
+static void put_memory_parts(const struct memory_parts *parts, const char *name, const char *label,
+                             struct buffer *out) {
+    json_open(out, name, '[');
+    for (unsigned i = 0; i < parts->n; i++) {
+        json_open(out, NULL, '{');
+        json_put_text(out, label, parts->list[i].name);
+        json_put_unsigned(out, "bytes", parts->list[i].bytes);
+        json_close(out, '}');
+    }
+    json_close(out, ']');
+}
+
 static void parse_health(struct node_info *node, struct slice name, struct slice value) {
     if (equals_word(name, "ready")) {
         node->is_ready = equals_word(value, "1");
@@ -185,6 +221,10 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
         node->unready_code = reason_of(node->unready);
     } else if (equals_word(name, "wall_clock_ahead_s")) {
         node->knows_wall_clock = number_parse_integer(value, &node->wall_clock_ahead_s);
+    } else if (equals_word(name, "memory_kind")) {
+        parse_memory_part(&node->memory_kinds, value);
+    } else if (equals_word(name, "memory_holder")) {
+        parse_memory_part(&node->memory_holders, value);
     } else if (equals_word(name, "outage")) {
         node->can_serve = equals_word(value, "partial");
     } else if (equals_word(name, "draining") && node->n_draining < INFO_NODES) {
@@ -224,6 +264,7 @@ static const struct {
     {"maxclients", "connections_max", AT(connections_max)},
     {"used_memory_rss", "memory_bytes", AT(memory_bytes)},
     {"maxmemory", "memory_max_bytes", AT(memory_max_bytes)},
+    {"memory_pressure", NULL, AT(memory_pressure)},
     {"disk_free_bytes", "disk_free_bytes", AT(disk_free_bytes)},
     {"disk_total_bytes", "disk_total_bytes", AT(disk_total_bytes)},
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
@@ -270,6 +311,8 @@ void node_info_put_metrics(const struct node_info *node, struct buffer *out) {
             json_put_null(out, metrics[i].name);
         }
     }
+    put_memory_parts(&node->memory_kinds, "memory_kinds", "kind", out);
+    put_memory_parts(&node->memory_holders, "memory_holders", "project", out);
 }
 
 static void keep_metric(struct node_info *node, struct slice name, struct slice value) {
@@ -374,6 +417,8 @@ void node_info_free(struct node_info *node) {
     mem_free(node->shards);
     node->shards = NULL;
     node->n_shard_entries = 0;
+    free_memory_parts(&node->memory_kinds);
+    free_memory_parts(&node->memory_holders);
 }
 
 const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard) {

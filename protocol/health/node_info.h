@@ -65,6 +65,17 @@ struct metric_info {
     int64_t value;
 };
 
+enum { INFO_MEMORY_PARTS = 24 };
+
+/* The kinds or the largest holders of a node's memory. */
+struct memory_parts {
+    unsigned n;
+    struct memory_part {
+        uint64_t bytes;
+        char *name;
+    } list[INFO_MEMORY_PARTS];
+};
+
 /* At about 110 KiB, this struct is too large for the stack. A zero-initialized one is valid. */
 struct node_info {
     uint64_t id;
@@ -88,6 +99,9 @@ struct node_info {
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
     uint64_t errors_per_1000s, unserved_per_1000s; /* request rates */
     uint64_t connections, connections_max, memory_bytes, memory_max_bytes;
+    uint64_t memory_pressure; /* 1 while writes are refused, 2 while reads are too */
+    struct memory_parts memory_kinds;
+    struct memory_parts memory_holders; /* largest first */
     uint64_t disk_free_bytes, disk_total_bytes, disk_reserve_bytes, digest_mismatches;
     uint64_t level;          /* the feature level in use; 0 for releases that do not report it */
     uint64_t level_newest;   /* the highest level that the node supports */

@@ -112,6 +112,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     session_free(parent);
     refuse_logins();
     ASSERT(host.n_sessions + host.n_lanes + host.n_operations == 0);
-    ASSERT(host.input_bytes + host.reply_bytes == 0 && decoder.missing == 0);
+    ASSERT(host.memory.client_bytes == 0 && decoder.missing == 0);
     return 0;
 }

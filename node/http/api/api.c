@@ -334,14 +334,19 @@ bool api_connect(struct exchange *exchange) {
     *who = (struct identity){.role = ROLE_NONE};
     exchange->is_login_cached =
         exchange->may_cache_login && login_cache_find(exchange->http->logins, &attempt, who);
-    return http_open_link(exchange) &&
-           (exchange->is_login_cached || authenticate(exchange, &attempt));
+    bool is_connected =
+        http_open_link(exchange) && (exchange->is_login_cached || authenticate(exchange, &attempt));
+    http_memory_follow_login(exchange);
+    return is_connected;
 }
 
 bool api_check_login_early(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
     bool is_small = request->length <= HTTP_UNRESERVED_BYTES && !request->is_chunked &&
                     !http_request_is_gzip(request);
+    /* Many small bodies can fill the memory too, and only a login shows whose they are. */
+    is_small =
+        is_small && (request->length == 0 || !http_memory_is_frozen(exchange->connection, 0));
     if (exchange->login.size == 0 || is_small) {
         return true;
     }

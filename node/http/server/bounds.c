@@ -3,6 +3,7 @@
 #include "base/crc32c.h"
 #include "base/fair_share.h"
 #include "node/http/server/http_internal.h"
+#include "node/machine/codec/project_name.h"
 
 enum {
     /* A fiber takes two of the 65,530 memory mappings that Linux allows by default. */
@@ -63,12 +64,14 @@ static void set_reserved_bytes(struct http_connection *connection, uint64_t size
     http->held = http->held - connection->held + size;
     share->held = share->held - connection->held + size;
     connection->held = size;
+    http_memory_update(connection);
 }
 
 bool http_reserve_memory(struct http_connection *connection, uint64_t size) {
     const struct http *http = connection->http;
     bool fits = size <= http->reserved_bytes_max - http->held &&
-                size <= http->project_reserved_max - http->shares[connection->share].held;
+                size <= http->project_reserved_max - http->shares[connection->share].held &&
+                (size == 0 || !http_memory_is_frozen(connection, size));
     set_reserved_bytes(connection, fits ? connection->held + size : 0);
     return fits;
 }
@@ -120,18 +123,51 @@ bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore) {
     return acquire(exchange, semaphore, &exchange->permit);
 }
 
+/* Returns the share that the project is using, or else an unused one. Only if there is none does it
+ * have to join another project, whose load can then get it refused. */
+static unsigned find_share(struct http *http, struct slice project) {
+    enum { PROBES = 8 };
+    uint32_t hash = crc32c(0, project.data, project.size);
+    unsigned unused = 0;
+    for (unsigned i = 0; i < PROBES; i++) {
+        unsigned at = 1 + (hash + i) % (HTTP_PROJECT_BUCKETS - 1);
+        const struct http_project_share *share = &http->shares[at];
+        if (share->n_requests + share->n_streams == 0) {
+            unused = unused != 0 ? unused : at;
+        } else if (share->project_hash == hash) {
+            return at;
+        }
+    }
+    if (unused == 0) {
+        return 1 + hash % (HTTP_PROJECT_BUCKETS - 1);
+    }
+    http->shares[unused].project_hash = hash;
+    return unused;
+}
+
 bool http_charge_to_project(struct exchange *exchange, struct slice project) {
     struct http_connection *connection = exchange->connection;
     const struct http *http = exchange->http;
     uint64_t for_headers = connection->held;
     http_release(connection);
-    connection->share = project.size > 0
-                            ? 1 + crc32c(0, project.data, project.size) % (HTTP_PROJECT_BUCKETS - 1)
-                            : 0;
+    connection->share = project.size > 0 ? find_share(exchange->http, project) : 0;
     if (!fair_share_allows_transient(max_requests(http), http->n_requests,
                                      http->shares[connection->share].n_requests)) {
         return refuse_busy(exchange, "this project has its fair share of concurrent requests "
                                      "(http_max_connections); try again");
+    }
+    struct error error;
+    exchange->project_size =
+        project.size > 0 && project_name_check(project, &error) == ERROR_NONE ? project.size : 0;
+    if (exchange->project_size > 0) {
+        memcpy(exchange->project, project.data, project.size);
+    }
+    http_memory_follow_login(exchange);
+    if (connection->account->node.hash != MEMORY_OWNER_NONE &&
+        http_memory_is_frozen(connection, 0)) {
+        return refuse_busy(exchange,
+                           "this node is close to its memory limit (max_memory), and this "
+                           "project's clients hold a large part of it; try again later");
     }
     set_work(connection, HTTP_WORK_REQUEST);
     return http_reserve_memory(connection, for_headers) ||
@@ -195,4 +231,5 @@ void http_end_request(struct exchange *exchange) {
     release(&exchange->permit);
     release(&exchange->share_permit);
     http_release(exchange->connection);
+    http_memory_set_owner(exchange->connection, (struct slice){0});
 }

@@ -19,6 +19,8 @@ struct audit_log;
 struct credentials;
 struct http;
 struct listener;
+struct memory_blame;
+struct memory_ledger;
 struct session_host;
 struct status;
 struct tls_keys;
@@ -40,6 +42,9 @@ enum error_code http_open(struct http **http, const struct http_options *options
                           struct error *error);
 /* Copies the status for health checks and metrics. */
 void http_publish_status(struct http *http, const struct status *status);
+/* Copies the HTTP thread's charges to the node's ledger. Small changes wait until `is_due`. */
+void http_report_memory(struct http *http, struct memory_ledger *ledger, bool is_due);
+void http_set_blame(struct http *http, const struct memory_blame *blame);
 /* New connections use these keys from now on. */
 void http_set_tls(struct http *http, const struct tls_keys *keys);
 /* Invalidates all console sessions. */

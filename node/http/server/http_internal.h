@@ -28,8 +28,10 @@ enum {
     HTTP_PROJECT_BUCKETS = 1024
 };
 
-/* What the requests of a project use. Projects whose names hash alike have one share together. */
+/* What the requests of a project use. Projects have one share together only if very many are
+ * active. */
 struct http_project_share {
+    uint32_t project_hash; /* valid while the share has requests or streams */
     uint64_t held;
     unsigned n_requests;
     unsigned n_streams;
@@ -56,6 +58,7 @@ struct http {
     struct http_loop *loop;
     struct bridge *bridge;
     struct audit_log *audit;
+    const struct project_limits *projects; /* only for project_limits_key() */
     char cluster[CONFIG_NAME_SIZE];
     uint32_t node_id;
     uint64_t max_value;
@@ -83,8 +86,11 @@ struct http {
     uint8_t key[PASS_KEY_SIZE];
 
     /* Shared with the main loop. */
-    atomic_uint generation; /* starts at 1, and grows when `credentials` changes */
-    pthread_mutex_t mutex;  /* protects the rest */
+    pthread_mutex_t memory_mutex;
+    struct memory_ledger memory;        /* protected by memory_mutex; see memory.c */
+    _Atomic uint64_t owner_limit_bytes; /* of a strict memory_blame, or else 0 */
+    atomic_uint generation;             /* starts at 1, and grows when `credentials` changes */
+    pthread_mutex_t mutex;              /* protects the rest */
     struct credentials credentials;
     uint64_t start_ms; /* of the process, since the Unix epoch; 0 if unknown */
     struct access_policy policy;
@@ -108,6 +114,9 @@ struct http_connection {
     enum http_work work;
     uint64_t held;  /* its part of http->held */
     unsigned share; /* an index into http->shares; 0 while the request has no project */
+    struct memory_account *account; /* in http->memory */
+    uint64_t charged_bytes;
+    uint64_t response_bytes; /* the part of it for a response that waits for the client */
 };
 
 /* A request and its response. */
@@ -142,6 +151,10 @@ struct exchange {
     bool is_one_reply;     /* The body is the reply to a single command. */
     bool is_truncated;     /* the stream is incomplete, and the client must notice that */
     bool is_command_error; /* the error comes from the session, which has audited it */
+
+    /* The project that the request names. It pays once the caller has authenticated. */
+    uint8_t project[LIMIT_PROJECT_NAME];
+    size_t project_size;
 
     struct pass pass;
     struct buffer login; /* the user, a colon and the secret */
@@ -187,6 +200,18 @@ void http_close_link(struct exchange *exchange);
 /* Exempts a long-lived event stream from the limits on requests. */
 bool http_become_stream(struct exchange *exchange);
 void http_end_request(struct exchange *exchange);
+
+/* --- memory.c --- */
+
+/* Charges for what the connection holds now. */
+void http_memory_update(struct http_connection *connection);
+/* Moves the connection's charge to a project, or to no project if the name is empty. */
+void http_memory_set_owner(struct http_connection *connection, struct slice project);
+/* Moves it to exchange->project if the caller has authenticated. */
+void http_memory_follow_login(struct exchange *exchange);
+void http_memory_release(struct http_connection *connection);
+/* Whether the connection's owner, with `size` more bytes, is to blame for a shortage of memory. */
+bool http_memory_is_frozen(const struct http_connection *connection, uint64_t size);
 
 /* --- body.c; these write the refusal if they return false --- */
 

@@ -43,6 +43,7 @@ static void on_connection_closed(uv_handle_t *handle) {
 static void close_connection(struct http_connection *connection) {
     ASSERT(connection->fiber == NULL);
     http_release(connection);
+    http_memory_release(connection);
     list_remove(&connection->link);
     connection->http->loop->n_connections--;
     uv_close((uv_handle_t *)&connection->socket.tcp, on_connection_closed);
@@ -79,11 +80,15 @@ static void await_request(struct http_connection *connection) {
         connection->fiber = fiber_start(loop->scheduler, run_request, connection);
         if (connection->fiber == NULL) {
             close_connection(connection);
+        } else {
+            http_memory_update(connection);
         }
         return;
     }
     http_socket_read(socket);
-    if (socket->has_ended || socket->is_broken) {
+    http_memory_update(connection);
+    bool is_refused = connection->parser != NULL && http_memory_is_frozen(connection, 0);
+    if (socket->has_ended || socket->is_broken || is_refused) {
         close_connection(connection);
     }
 }
@@ -154,6 +159,7 @@ static void on_connection(void *data) {
     tcp->data = connection;
     list_push(&loop->waiting, &connection->link);
     loop->n_connections++;
+    http_memory_update(connection);
     if (acceptor_take(loop->acceptor, tcp) != 0 || !identify_peer(connection)) {
         close_connection(connection);
         return;

@@ -96,7 +96,15 @@ static struct slice next_part(struct slice *rest) {
     return part;
 }
 
+/* The session is charged for `bytes` as unsent replies, and the connection for the rest of the
+ * response's buffers. A size of 0 ends both charges. */
 static bool charge(const struct exchange *exchange, size_t bytes) {
+    struct http_connection *connection = exchange->connection;
+    size_t all = exchange->link.input.capacity + exchange->reply.body.capacity +
+                 uv_stream_get_write_queue_size((const uv_stream_t *)&connection->socket.tcp);
+    size_t of_session = exchange->link.tunnel != NULL ? bytes : 0;
+    connection->response_bytes = bytes > 0 && all > of_session ? all - of_session : 0;
+    http_memory_update(connection);
     return exchange->link.tunnel == NULL || tunnel_charge(exchange->link.tunnel, bytes);
 }
 

@@ -101,6 +101,10 @@ void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
     evict_large(outcomes, OUTCOMES_LARGE_BYTES, now_ms);
 }
 
+uint64_t outcomes_memory(const struct outcomes *outcomes) {
+    return outcomes->bytes + outcomes->large_bytes;
+}
+
 /* --- caching ---------------------------------------------------------------------------------- */
 
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied) {

@@ -35,6 +35,8 @@ void outcomes_cache_large(struct outcomes *outcomes, unsigned shard,
 /* Evicts the results that are older than `keep_ms`. */
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms);
 
+uint64_t outcomes_memory(const struct outcomes *outcomes);
+
 /* The part of the log for which a replica has all results of a gateway's writes. */
 struct outcomes_span {
     uint64_t since; /* The span starts after this index. */

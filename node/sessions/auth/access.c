@@ -54,6 +54,7 @@ void session_access_free(struct session_access *access) {
     access->known = NULL;
     access->n_known = 0;
     access->known_capacity = 0;
+    access->known_name_bytes = 0;
 }
 
 bool session_access_has_project(const struct session_access *access) {
@@ -115,6 +116,7 @@ static struct known_project *append_known(struct session_access *access, struct 
     access->known[access->n_known] = (struct known_project){.hash = digest_seed(name),
                                                             .size = (uint16_t)name.size,
                                                             .name = mem_dup(name.data, name.size)};
+    access->known_name_bytes += name.size;
     return &access->known[access->n_known++];
 }
 

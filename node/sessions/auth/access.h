@@ -36,6 +36,7 @@ struct session_access {
     struct known_project *known;
     unsigned n_known;
     unsigned known_capacity;
+    size_t known_name_bytes;
     uint64_t credential_id;                   /* of a named credential, or 0 */
     char credential[CREDENTIAL_NAME_MAX + 1]; /* its name, "admin", "service" or empty */
 };
@@ -48,6 +49,10 @@ enum permission permission_of(enum session_role role, unsigned flags);
  * authenticate. */
 void session_access_reset(struct session_access *access, bool required);
 void session_access_free(struct session_access *access);
+/* Returns the allocated bytes. */
+static inline size_t session_access_memory(const struct session_access *access) {
+    return access->known_capacity * sizeof *access->known + access->known_name_bytes;
+}
 
 /* Whether a project is selected, and the role may use it. */
 bool session_access_has_project(const struct session_access *access);

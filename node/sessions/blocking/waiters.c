@@ -6,7 +6,7 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/waiters_internal.h"
-#include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 
 /* An idle waiter probes at this interval to detect a partition, or a revocation that the feed has
@@ -47,7 +47,8 @@ static void join_queues(struct waiter *waiter, const struct slice *args) {
     }
     buffer_free(&encoded);
     waiter->project_key = waiter->session->usage.project_key;
-    session_limits_charge_pubsub(waiter->session, waiter->project_key, (int64_t)waiter->memory);
+    session_memory_charge(waiter->session, waiter->project_key, MEMORY_SUBSCRIPTIONS,
+                          (int64_t)waiter->memory);
 }
 
 static void detach(struct waiter *waiter) {
@@ -61,7 +62,8 @@ static void detach(struct waiter *waiter) {
     timers_stop(&waiter->waiters->timers, &waiter->timer);
     waiter->waiters->n_blocked -= waiter->is_blocked;
     meter_count_blocked(waiter->session->usage.meter, -(int)waiter->is_blocked);
-    session_limits_charge_pubsub(waiter->session, waiter->project_key, -(int64_t)waiter->memory);
+    session_memory_charge(waiter->session, waiter->project_key, MEMORY_SUBSCRIPTIONS,
+                          -(int64_t)waiter->memory);
     waiter->session->waiter = NULL;
     waiter->session = NULL;
 }

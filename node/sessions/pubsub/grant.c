@@ -73,7 +73,8 @@ static void on_verified(struct op *op, struct result *result) {
 }
 
 void grant_verify(struct grant *grant) {
-    if (!grant->is_unverified || grant->read != NULL) {
+    if (!grant->is_unverified || grant->read != NULL ||
+        !project_read_is_admitted(grant->session, buffer_slice(&grant->project))) {
         return;
     }
     /* Without authentication, all projects with a name have the same owner. */

@@ -4,7 +4,7 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
-#include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/project_read.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
@@ -98,11 +98,12 @@ static void take_charge(struct session *session, struct charge *charge, uint64_t
                         size_t bytes) {
     ASSERT(charge->bytes == 0);
     *charge = (struct charge){project_key, bytes};
-    session_limits_charge_pubsub(session, project_key, (int64_t)bytes);
+    session_memory_charge(session, project_key, MEMORY_SUBSCRIPTIONS, (int64_t)bytes);
 }
 
 static void release_charge(struct session *session, struct charge *charge) {
-    session_limits_charge_pubsub(session, charge->project_key, -(int64_t)charge->bytes);
+    session_memory_charge(session, charge->project_key, MEMORY_SUBSCRIPTIONS,
+                          -(int64_t)charge->bytes);
     *charge = (struct charge){0};
 }
 
@@ -301,12 +302,14 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
 
 static void charge_subscriber(struct subscriber *subscriber, size_t bytes) {
     subscriber->charged_bytes += bytes;
-    session_limits_charge_pubsub(subscriber->session, subscriber->project_key, (int64_t)bytes);
+    session_memory_charge(subscriber->session, subscriber->project_key, MEMORY_SUBSCRIPTIONS,
+                          (int64_t)bytes);
 }
 
 static void refund_subscriber(struct subscriber *subscriber, size_t bytes) {
     subscriber->charged_bytes -= bytes;
-    session_limits_charge_pubsub(subscriber->session, subscriber->project_key, -(int64_t)bytes);
+    session_memory_charge(subscriber->session, subscriber->project_key, MEMORY_SUBSCRIPTIONS,
+                          -(int64_t)bytes);
 }
 
 static struct subscriber *new_subscriber(struct session *session) {

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/call.h"
-#include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 
@@ -83,8 +83,8 @@ static void watch_on_settled(void *data, uint64_t index) {
 
 /* Charges the watch's memory to its project (sign 1) or releases it (sign -1). */
 static void count_watch(const struct watch *watch, int sign) {
-    session_limits_charge_pubsub(
-        watch->session, watch->project_key,
+    session_memory_charge(
+        watch->session, watch->project_key, MEMORY_SUBSCRIPTIONS,
         sign * (int64_t)(sizeof *watch + watch->prefix.size + trie_cost(watch->prefix.size)));
 }
 

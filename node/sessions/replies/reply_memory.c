@@ -1,7 +1,7 @@
 #include "node/sessions/replies/reply_memory.h"
 
 #include "base/fair_share.h"
-#include "node/sessions/shared/project_limits.h"
+#include "node/sessions/memory.h"
 
 enum {
     CHECK_DEADLINES_MS = 100,
@@ -9,21 +9,15 @@ enum {
     FAIL_FAST_MS = 1000
 };
 
-static uint64_t key_of(const struct session *session) {
-    if (session->usage.project_key != 0) {
-        return session->usage.project_key;
-    }
-    return session->access.role == ROLE_ADMIN ? PROJECT_LIMITS_ADMINS : PROJECT_LIMITS_NO_PROJECT;
+static uint64_t own_backlog(const struct session *session) {
+    return session->memory.account->bytes[MEMORY_REPLY_BACKLOG];
 }
 
 /* A project that holds nothing always gets one reply, whatever the others hold. */
 static bool is_within_share(const struct session *session) {
     const struct session_host *host = session->host;
-    if (host->charged_reply_bytes == 0) {
-        return true;
-    }
-    uint64_t own = project_limits_reply_bytes(host->projects, key_of(session));
-    return own <= fair_share(host->limits.max_replies, host->charged_reply_bytes);
+    uint64_t all = host->memory.bytes[MEMORY_REPLY_BACKLOG];
+    return all == 0 || own_backlog(session) <= fair_share(host->limits.max_replies, all);
 }
 
 bool reply_memory_has_room(const struct session *session, size_t size) {
@@ -36,25 +30,29 @@ bool reply_memory_has_room(const struct session *session, size_t size) {
 static void set_charge(struct session *session, size_t bytes) {
     struct session_host *host = session->host;
     struct reply_memory *memory = &session->reply_memory;
-    if (memory->charged > 0) {
-        project_limits_charge_replies(host->projects, memory->key, -(int64_t)memory->charged,
-                                      session->run_us);
-    } else {
+    if (memory->charged == 0) {
         list_push(&host->backlogged, &memory->backlog);
     }
-    if (bytes > 0) {
-        memory->key = key_of(session);
-        project_limits_charge_replies(host->projects, memory->key, (int64_t)bytes, session->run_us);
-    } else {
+    if (bytes == 0) {
         list_remove(&memory->backlog);
     }
     if (bytes < memory->charged) {
         host->grant_at_ms = 0;
     }
-    host->charged_reply_bytes += bytes - memory->charged;
+    memory_account_charge(&host->memory, session->memory.account, MEMORY_REPLY_BACKLOG,
+                          (int64_t)bytes - (int64_t)memory->charged);
     memory->charged = bytes;
-    if (host->charged_reply_bytes == 0) {
+    if (host->memory.bytes[MEMORY_REPLY_BACKLOG] == 0) {
         host->largest_reply_bytes = 0;
+    }
+}
+
+static inline void set_small(struct session *session, size_t bytes) {
+    struct reply_memory *memory = &session->reply_memory;
+    if (bytes != memory->small) {
+        memory_account_charge(&session->host->memory, session->memory.account, MEMORY_REPLIES,
+                              (int64_t)bytes - (int64_t)memory->small);
+        memory->small = bytes;
     }
 }
 
@@ -70,48 +68,57 @@ static void update_charge(struct session *session) {
     if (bytes != memory->charged) {
         set_charge(session, bytes);
     }
+    set_small(session, bytes == 0 ? session->replies.counted_bytes : 0);
 }
 
 void reply_memory_note_array(struct session_host *host, size_t size) {
     host->largest_reply_bytes = size > host->largest_reply_bytes ? size : host->largest_reply_bytes;
 }
 
-static void evict_excess(struct session_host *host, uint64_t key) {
+void reply_memory_evict(struct session *session, const char *reason) {
+    session->reply_memory.is_evicted = true;
+    update_charge(session);
+    session_drop(session, reason);
+}
+
+static void evict_excess(struct session_host *host, const struct memory_account *account) {
     static const char reason[] = "closed: its project has too many unsent replies";
     uint64_t one_reply = host->largest_reply_bytes;
     one_reply = one_reply > LIMIT_REPLY_SIZE ? one_reply : LIMIT_REPLY_SIZE;
     uint64_t limit = host->limits.max_replies / 2 + 2 * (uint64_t)OP_GRANT_BYTES_MAX + one_reply;
     limit = limit > host->limits.max_replies ? limit : host->limits.max_replies;
     struct list_node *at = host->backlogged.next;
-    while (project_limits_reply_bytes(host->projects, key) > limit) {
+    while (account->bytes[MEMORY_REPLY_BACKLOG] > limit) {
         ASSERT(at != &host->backlogged);
         struct session *session = LIST_ENTRY(at, struct session, reply_memory.backlog);
         at = at->next;
-        if (session->reply_memory.key == key) {
-            session->reply_memory.is_evicted = true;
-            update_charge(session);
+        if (session->memory.account == account) {
             session_limits_reached(host, CLIENT_LIMIT_OUTPUT, session->peer,
                                    session_project(session), reason);
-            session_drop(session, reason);
+            reply_memory_evict(session, reason);
         }
     }
 }
 
 /* Not inlined, so that the common case of small replies needs no stack frame. */
 __attribute__((noinline)) static void count_backlog(struct session *session, bool has_grown) {
+    if (session->usage.project_key == 0) {
+        session_memory_update_owner(session, session_project(session));
+    }
     update_charge(session);
     if (has_grown && session->reply_memory.charged > 0) {
-        evict_excess(session->host, session->reply_memory.key);
+        evict_excess(session->host, session->memory.account);
     }
 }
 
 void session_count_replies(struct session *session) {
     size_t before = session->replies.counted_bytes;
     size_t bytes = session->replies.unsent + session->replies.queued;
-    session->host->reply_bytes += bytes - before;
     session->replies.counted_bytes = bytes;
     if (bytes > REPLY_SLACK || session->reply_memory.charged > 0) {
         count_backlog(session, bytes > before);
+    } else {
+        set_small(session, bytes);
     }
 }
 
@@ -148,9 +155,7 @@ size_t reply_memory_release(struct session *session) {
 }
 
 static bool has_room_for_write(const struct session *session) {
-    const struct session_host *host = session->host;
-    return project_limits_reply_bytes(host->projects, key_of(session)) <=
-           host->limits.max_replies / 2;
+    return own_backlog(session) <= session->host->limits.max_replies / 2;
 }
 
 static void report_write_wait(struct session *session) {
@@ -250,8 +255,7 @@ void reply_memory_init(struct session *session) {
 }
 
 void reply_memory_free(struct session *session) {
-    ASSERT(session->host->reply_bytes >= session->replies.counted_bytes);
-    session->host->reply_bytes -= session->replies.counted_bytes;
     list_remove(&session->reply_memory.waiting);
     set_charge(session, 0);
+    set_small(session, 0);
 }

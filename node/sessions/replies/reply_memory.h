@@ -26,6 +26,8 @@ void reply_memory_set_http_bytes(struct session *session, size_t bytes);
 /* Records the size of an array in RESP, which can exceed LIMIT_REPLY_SIZE although the result does
  * not. Such a reply alone must not close its connection, or popped elements would be lost. */
 void reply_memory_note_array(struct session_host *host, size_t size);
+/* Closes the connection and discards its replies. See session_drop() for `reason`. */
+void reply_memory_evict(struct session *session, const char *reason);
 /* Returns whether the session may add `size` bytes to its replies. */
 bool reply_memory_has_room(const struct session *session, size_t size);
 

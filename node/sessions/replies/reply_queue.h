@@ -9,7 +9,7 @@ struct session_replies {
     struct list_node slots;      /* replies not yet in `output`, in order of the commands */
     size_t unsent;               /* bytes in `output` and in the transport */
     size_t queued;               /* in `slots` */
-    size_t counted_bytes;        /* their sum, as last added to host->reply_bytes */
+    size_t counted_bytes;        /* their sum, when it was last counted */
     struct rendering *rendering; /* of the first slot, if it is large; see rendering.h */
 
     struct buffer *current; /* the current command's output, or NULL before it writes any */

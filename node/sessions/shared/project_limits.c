@@ -15,10 +15,6 @@ enum { CAPACITY_MIN = 64, NS_PER_US = 1000 };
 struct entry {
     uint64_t key; /* 0: free */
     uint64_t full_at_ns;
-    uint64_t op_bytes;
-    uint64_t held;    /* bytes of incomplete commands */
-    uint64_t names;   /* bytes of subscriptions */
-    uint64_t replies; /* bytes of unsent replies */
     uint32_t ops;
     uint32_t connections;
 };
@@ -28,9 +24,10 @@ static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY_SIZE, "as documented"
  * Unlike with base/hash_table.h, a project that becomes active thus needs no allocation. */
 struct project_limits {
     uint64_t seed;
-    struct project_shares all;   /* the node's limits; 0 means unlimited */
-    struct project_shares taken; /* the usage of all projects together */
-    uint64_t tracked;            /* the part of taken.names that tracked keys use */
+    struct project_shares all; /* the node's limits; 0 means unlimited */
+    struct memory_ledger *ledger;
+    uint64_t connections; /* of all projects together */
+    uint64_t ops;
     /* The one operation in flight that is exempt from all.op_bytes; see is_oversized(). */
     uint64_t exempt_key; /* 0 if there is none */
     size_t exempt_bytes;
@@ -39,9 +36,10 @@ struct project_limits {
     size_t used;
 };
 
-struct project_limits *project_limits_new(uint64_t seed) {
+struct project_limits *project_limits_new(uint64_t seed, struct memory_ledger *ledger) {
     struct project_limits *limits = mem_zalloc(1, sizeof *limits);
     limits->seed = seed;
+    limits->ledger = ledger;
     limits->capacity = CAPACITY_MIN;
     limits->entries = mem_zalloc(limits->capacity, sizeof *limits->entries);
     return limits;
@@ -60,7 +58,7 @@ void project_limits_free(struct project_limits *limits) {
 
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project) {
     uint64_t key = digest_mix(digest_bytes(limits->seed, project) ^ limits->seed);
-    return key > PROJECT_LIMITS_ADMINS ? key : PROJECT_LIMITS_ADMINS + 1;
+    return key > MEMORY_OWNER_ADMINS ? key : MEMORY_OWNER_ADMINS + 1;
 }
 
 /* Returns the key's entry, or the free entry where it would be inserted. */
@@ -75,8 +73,7 @@ static struct entry *find(const struct project_limits *limits, uint64_t key) {
 
 /* An idle entry is equivalent to a missing one, so it can be removed. */
 static bool is_idle(const struct entry *entry, uint64_t now_ns) {
-    return entry->connections == 0 && entry->ops == 0 && entry->held == 0 && entry->names == 0 &&
-           entry->replies == 0 && entry->full_at_ns <= now_ns;
+    return entry->connections == 0 && entry->ops == 0 && entry->full_at_ns <= now_ns;
 }
 
 /* Drops the idle entries, and resizes the table so that it is at most half full. */
@@ -124,13 +121,13 @@ bool project_limits_move_connection(struct project_limits *limits, uint64_t from
                                     unsigned max, uint64_t now_us) {
     ASSERT(key != 0 && key != from);
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
-    uint64_t others = limits->taken.connections - (from != 0);
+    uint64_t others = limits->connections - (from != 0);
     if ((max > 0 && entry->connections >= max) ||
         !is_within_fair_share(limits->all.connections, others, entry->connections)) {
         return false;
     }
     entry->connections++;
-    limits->taken.connections++;
+    limits->connections++;
     if (from != 0) {
         project_limits_disconnect(limits, from);
     }
@@ -141,7 +138,7 @@ void project_limits_disconnect(struct project_limits *limits, uint64_t key) {
     struct entry *entry = find(limits, key);
     ASSERT(entry->key == key && entry->connections > 0);
     entry->connections--;
-    limits->taken.connections--;
+    limits->connections--;
 }
 
 unsigned project_limits_connections(const struct project_limits *limits, uint64_t key) {
@@ -175,12 +172,22 @@ void project_limits_force_request(struct project_limits *limits, uint64_t key, u
         (entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns) + NS_PER_SECOND / rate;
 }
 
+/* These two exclude the exempt operation. */
+static uint64_t all_op_bytes(const struct project_limits *limits) {
+    return limits->ledger->bytes[MEMORY_REQUESTS] - limits->exempt_bytes;
+}
+
+static uint64_t own_op_bytes(const struct project_limits *limits, uint64_t key) {
+    return memory_ledger_held(limits->ledger, key, MEMORY_REQUESTS) -
+           (key == limits->exempt_key ? limits->exempt_bytes : 0);
+}
+
 /* A project holds at most three times what it leaves free. The fair share alone would let its last
  * operation take nearly all of the rest. Its first operation only has to fit. */
 static bool fits_op_bytes(const struct project_limits *limits, const struct entry *entry,
                           uint64_t bytes) {
-    uint64_t for_others = entry->ops > 0 ? (entry->op_bytes + bytes) / 3 : 0;
-    return limits->taken.op_bytes + bytes + for_others <= limits->all.op_bytes;
+    uint64_t for_others = entry->ops > 0 ? (own_op_bytes(limits, entry->key) + bytes) / 3 : 0;
+    return all_op_bytes(limits) + bytes + for_others <= limits->all.op_bytes;
 }
 
 /* Such an operation would fit only on a nearly idle node, and would then block other projects. One
@@ -191,7 +198,7 @@ static bool is_oversized(const struct project_limits *limits, uint64_t bytes) {
 
 /* The fast path: no rule about bytes applies while at most half of them are in use. */
 static bool has_ample_room(const struct project_limits *limits, uint64_t bytes) {
-    return limits->taken.op_bytes + bytes <= limits->all.op_bytes / 2 || limits->all.op_bytes == 0;
+    return all_op_bytes(limits) + bytes <= limits->all.op_bytes / 2 || limits->all.op_bytes == 0;
 }
 
 __attribute__((noinline)) static bool may_begin_under_load(const struct project_limits *limits,
@@ -200,12 +207,13 @@ __attribute__((noinline)) static bool may_begin_under_load(const struct project_
     bool fits = has_ample_room(limits, bytes) ||
                 (is_oversized(limits, bytes) ? limits->exempt_key == 0
                                              : fits_op_bytes(limits, entry, bytes));
-    return fits && is_within_fair_share(limits->all.ops, limits->taken.ops, entry->ops) &&
-           is_within_fair_share(limits->all.op_bytes, limits->taken.op_bytes, entry->op_bytes);
+    return fits && is_within_fair_share(limits->all.ops, limits->ops, entry->ops) &&
+           is_within_fair_share(limits->all.op_bytes, all_op_bytes(limits),
+                                own_op_bytes(limits, key));
 }
 
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
-    return (has_ample_room(limits, bytes) && limits->taken.ops <= limits->all.ops / 2) ||
+    return (has_ample_room(limits, bytes) && limits->ops <= limits->all.ops / 2) ||
            may_begin_under_load(limits, key, bytes);
 }
 
@@ -219,82 +227,47 @@ void project_limits_begin_op(struct project_limits *limits, uint64_t key, size_t
         (is_oversized(limits, bytes) || !fits_op_bytes(limits, entry, bytes))) {
         limits->exempt_key = key;
         limits->exempt_bytes = bytes;
-        bytes = 0;
     }
     entry->ops++;
-    entry->op_bytes += bytes;
-    limits->taken.ops++;
-    limits->taken.op_bytes += bytes;
+    limits->ops++;
+    memory_ledger_charge(limits->ledger, key, MEMORY_REQUESTS, (int64_t)bytes);
 }
 
 void project_limits_end_op(struct project_limits *limits, uint64_t key, size_t bytes) {
     struct entry *entry = find(limits, key);
     if (key == limits->exempt_key && bytes == limits->exempt_bytes) {
         limits->exempt_key = 0;
-        bytes = 0;
+        limits->exempt_bytes = 0;
     }
-    ASSERT(entry->key == key && entry->ops > 0 && entry->op_bytes >= bytes);
+    ASSERT(entry->key == key && entry->ops > 0);
     entry->ops--;
-    entry->op_bytes -= bytes;
-    limits->taken.ops--;
-    limits->taken.op_bytes -= bytes;
+    limits->ops--;
+    memory_ledger_charge(limits->ledger, key, MEMORY_REQUESTS, -(int64_t)bytes);
 }
 
 unsigned project_limits_ops(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->ops;
 }
 
-void project_limits_charge_input(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                 uint64_t now_us) {
-    if (bytes != 0) {
-        struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
-        entry->held += (uint64_t)bytes;
-        ASSERT(entry->held <= INT64_MAX);
-    }
-}
-
-uint64_t project_limits_input_bytes(const struct project_limits *limits, uint64_t key) {
-    return find(limits, key)->held;
+uint64_t project_limits_pubsub_bytes(const struct project_limits *limits, uint64_t key) {
+    const struct memory_account *account = memory_ledger_find(limits->ledger, key);
+    return account != NULL ? account->bytes[MEMORY_SUBSCRIPTIONS] + account->bytes[MEMORY_TRACKING]
+                           : 0;
 }
 
 bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t key) {
-    uint64_t all = limits->all.names;
-    return all == 0 || fair_share_allows(all, limits->taken.names, find(limits, key)->names);
+    const uint64_t *bytes = limits->ledger->bytes;
+    return limits->all.names == 0 ||
+           fair_share_allows(limits->all.names,
+                             bytes[MEMORY_SUBSCRIPTIONS] + bytes[MEMORY_TRACKING],
+                             project_limits_pubsub_bytes(limits, key));
 }
 
 bool project_limits_may_track(const struct project_limits *limits, uint64_t key) {
     uint64_t half = limits->all.names / 2;
-    return half == 0 || (fair_share_allows(half, limits->tracked, find(limits, key)->names) &&
+    return half == 0 || (fair_share_allows(half, limits->ledger->bytes[MEMORY_TRACKING],
+                                           project_limits_pubsub_bytes(limits, key)) &&
                          project_limits_may_subscribe(limits, key));
-}
-
-void project_limits_charge_tracking(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                    uint64_t now_us) {
-    limits->tracked += (uint64_t)bytes;
-    project_limits_charge_pubsub(limits, key, bytes, now_us);
-}
-
-void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                  uint64_t now_us) {
-    struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
-    entry->names += (uint64_t)bytes;
-    limits->taken.names += (uint64_t)bytes;
-    ASSERT(entry->names <= INT64_MAX && limits->taken.names >= entry->names);
-}
-
-uint64_t project_limits_pubsub_bytes(const struct project_limits *limits, uint64_t key) {
-    return find(limits, key)->names;
-}
-
-void project_limits_charge_replies(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                   uint64_t now_us) {
-    struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
-    entry->replies += (uint64_t)bytes;
-    ASSERT(entry->replies <= INT64_MAX);
-}
-
-uint64_t project_limits_reply_bytes(const struct project_limits *limits, uint64_t key) {
-    return find(limits, key)->replies;
 }
 
 size_t project_limits_memory(const struct project_limits *limits) {

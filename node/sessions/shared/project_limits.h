@@ -1,11 +1,11 @@
 /*
  * Tracks each project's use of this node: its connections, its request rate (a token bucket that
  * holds one second's worth), and its share of common resources (base/fair_share.h). Nodes count
- * independently.
+ * independently. The memory that a project holds is in the node's ledger.
  *
  * A project has an entry of PROJECT_LIMITS_ENTRY_SIZE bytes while it holds a resource or its bucket
  * is not full. A request keeps the entry for 1/rate seconds, so memory depends only on the active
- * projects; 100,000 of them take 7 MiB. A project is identified by a 64-bit hash of its name with a
+ * projects; 100,000 of them take 3 MiB. A project is identified by a 64-bit hash of its name with a
  * secret seed, so that nobody can choose a name that shares another project's limits.
  *
  * No I/O. Event loop only.
@@ -18,6 +18,7 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "node/process/memory_ledger.h"
 
 struct project_limits;
 
@@ -29,20 +30,16 @@ struct project_shares {
     uint64_t names;    /* the memory of subscriptions, in bytes */
 };
 
-enum { PROJECT_LIMITS_ENTRY_SIZE = 56 };
+enum { PROJECT_LIMITS_ENTRY_SIZE = 24 };
 
-/* `seed` should be random. */
-struct project_limits *project_limits_new(uint64_t seed);
+/* `seed` should be random. The ledger must outlive the result. */
+struct project_limits *project_limits_new(uint64_t seed, struct memory_ledger *ledger);
 /* Sets the totals to share. Fair shares are not enforced before this call. */
 void project_limits_set_totals(struct project_limits *limits, const struct project_shares *all);
 void project_limits_free(struct project_limits *limits);
 
-/* The key for connections that have no project yet. */
-#define PROJECT_LIMITS_NO_PROJECT UINT64_C(1)
-/* Administrators have one share of the memory for replies together. */
-#define PROJECT_LIMITS_ADMINS UINT64_C(2)
-/* Returns the key that identifies a project below. It is neither 0 nor one of the two keys
- * above. */
+/* Returns the key that identifies a project here and in the ledger. It is above
+ * MEMORY_OWNER_ADMINS. Any thread may call this. */
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project);
 
 /* Moves a connection from the project `from` (0 for a new connection) to the project `key`. Returns
@@ -72,27 +69,13 @@ void project_limits_end_op(struct project_limits *limits, uint64_t key, size_t b
 /* Returns the number of the project's operations in flight. */
 unsigned project_limits_ops(const struct project_limits *limits, uint64_t key);
 
-/* Adjusts the memory of the project's incomplete commands by `bytes`. */
-void project_limits_charge_input(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                 uint64_t now_us);
-uint64_t project_limits_input_bytes(const struct project_limits *limits, uint64_t key);
-
 /* Returns whether the project's subscriptions are within their fair share. */
 bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t key);
 /* Tracked keys fill whatever they are given, so they get only half of that memory. The rest stays
  * available to subscribers and blocking commands. */
 bool project_limits_may_track(const struct project_limits *limits, uint64_t key);
-void project_limits_charge_tracking(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                    uint64_t now_us);
-/* Adjusts the memory of the project's subscriptions by `bytes`. */
-void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                  uint64_t now_us);
+/* Returns the memory of the project's subscriptions and tracked keys. */
 uint64_t project_limits_pubsub_bytes(const struct project_limits *limits, uint64_t key);
-
-/* Adds to the bytes of the project's unsent replies, or subtracts from them. */
-void project_limits_charge_replies(struct project_limits *limits, uint64_t key, int64_t bytes,
-                                   uint64_t now_us);
-uint64_t project_limits_reply_bytes(const struct project_limits *limits, uint64_t key);
 
 /* Returns the size of the table in bytes, including unused entries. */
 size_t project_limits_memory(const struct project_limits *limits);

@@ -24,9 +24,9 @@ struct waiter;
 /* See reply_memory.h. */
 struct reply_memory {
     struct list_node backlog; /* in host->backlogged while `charged` is not 0 */
-    uint64_t key;             /* of the project that is charged */
-    size_t charged;
-    size_t converted; /* what the HTTP thread holds for a client that is not reading */
+    size_t charged;           /* as MEMORY_REPLY_BACKLOG */
+    size_t small;             /* as MEMORY_REPLIES; one of the two is 0 */
+    size_t converted;         /* what the HTTP thread holds for a client that is not reading */
     bool is_evicted;
 
     struct list_node waiting; /* in host->reply_waiters, or unlinked */
@@ -42,6 +42,14 @@ struct reply_memory {
 struct monitoring {
     struct monitor *monitor;   /* NULL unless the client has sent MONITOR */
     uint64_t repeated_command; /* the value of session.commands when a waiting command reruns */
+};
+
+/* See memory.h. */
+struct session_memory {
+    struct memory_account *account; /* NULL only while the session is being freed */
+    size_t connection_bytes;        /* as MEMORY_CONNECTIONS */
+    size_t transport_bytes;         /* the part of it that the transport has reported */
+    size_t subscribed_bytes;        /* its subscriptions and tracked keys, in any project */
 };
 
 /* What the session's project is charged for. */
@@ -83,6 +91,7 @@ struct session {
     int version;           /* RESP 2 or 3 */
     struct session_access access;
     struct session_usage usage;
+    struct session_memory memory;
     char name[SESSION_CLIENT_NAME_MAX + 1];
     char queued_name[SESSION_CLIENT_NAME_MAX + 1]; /* see transaction.sets_name */
     uint64_t since_ms;

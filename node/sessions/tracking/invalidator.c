@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "node/sessions/call.h"
-#include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
 
@@ -26,7 +26,7 @@ struct prefix {
 
 static void charge_prefix(struct session *session, const struct prefix *prefix, int sign) {
     int64_t bytes = (int64_t)(sizeof *prefix + 2 * trie_cost(prefix->member.node->name.size));
-    session_limits_charge_pubsub(session, prefix->project_key, sign * bytes);
+    session_memory_charge(session, prefix->project_key, MEMORY_SUBSCRIPTIONS, sign * bytes);
 }
 
 void invalidator_add_prefix(struct invalidator *invalidator, struct slice name) {

@@ -1,7 +1,7 @@
 #include "node/sessions/tracking/key_table.h"
 
 #include "base/mem.h"
-#include "node/sessions/limits.h"
+#include "node/sessions/memory.h"
 #include "node/sessions/shared/project_limits.h"
 
 enum { TABLE_BYTES_MAX = 32 << 20 };
@@ -21,7 +21,7 @@ void key_table_init(struct key_table *table, struct session *session, struct fee
 
 static void charge(struct key_table *table, const struct tracked_key *key, int64_t bytes) {
     table->bytes += (size_t)bytes;
-    session_limits_charge_tracking(table->session, key->project_key, bytes);
+    session_memory_charge(table->session, key->project_key, MEMORY_TRACKING, bytes);
 }
 
 /* The table and the feed each store the name. */

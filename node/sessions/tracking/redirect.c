@@ -101,8 +101,8 @@ static void update_charge(struct redirect *redirect) {
     int64_t added = (int64_t)redirect->names.size - (int64_t)redirect->charged_bytes;
     redirect->charged_bytes = redirect->names.size;
     if (added != 0 && redirect->project_key != 0) {
-        project_limits_charge_tracking(redirect->host->projects, redirect->project_key, added,
-                                       session_host_now_us(redirect->host));
+        memory_ledger_charge(&redirect->host->memory, redirect->project_key, MEMORY_TRACKING,
+                             added);
     }
 }
 

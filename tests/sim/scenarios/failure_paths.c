@@ -270,7 +270,7 @@ static bool is_idle(const struct session_host *host, size_t n_sessions) {
            project_limits_connections(host->projects, key) == 0 &&
            project_limits_ops(host->projects, key) == 0 &&
            project_limits_pubsub_bytes(host->projects, key) == 0 &&
-           project_limits_reply_bytes(host->projects, key) == 0;
+           memory_ledger_held(&host->memory, key, MEMORY_REPLY_BACKLOG) == 0;
 }
 
 typedef void (*fault_fn)(const struct role *role);

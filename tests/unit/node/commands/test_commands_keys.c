@@ -35,7 +35,7 @@ TEST_WITH(the_largest_sizes_are_accepted, setup, session_fixture_end) {
     feed("\r\n");
     assert_int_equal(t.n_ops, 1);
     /* The parser's copy of the value has gone although the operation has not completed. */
-    assert_true(t.host.input_bytes < 64 * 1024);
+    assert_true(memory_ledger_input(&t.host.memory) < 64 * 1024);
     assert_int_equal(command_of(0).n_args, 2);
     buffer_free(&big);
 }

@@ -65,3 +65,19 @@ TEST_WITH(loaded_strings_use_half_of_the_memory_budget_whatever_is_cached, setup
     assert_in_range(f.machine->keyspace.budget.total.used_bytes, BUDGET / 2 - BITMAP, BUDGET / 2);
     assert_int_equal(read_bitmaps_twice(UINT64_C(4) * BUDGET) / (BITMAP / 128), BITMAPS);
 }
+
+static uint64_t combine_and_count(void) {
+    QUEUE(BITOP, SLICE_U64(BITMAPS), SLICE_U64(BITMAP), SLICE_U64(0), SLICE_U64(1));
+    QUEUE(BITCOUNT, SLICE_U64(BITMAPS), SLICE_U64(0), SLICE_U64(BITMAP));
+    return exec(BUDGET) / (BITMAP / 128);
+}
+
+TEST_WITH(level_7_keeps_its_charges_for_bitmaps, setup, teardown) {
+    create_bitmaps(MACHINE_LEVEL_7);
+    assert_int_equal(combine_and_count(), 3 * 4 + 4);
+}
+
+TEST_WITH(level_8_charges_less_for_reading_bitmaps, setup, teardown) {
+    create_bitmaps(MACHINE_LEVEL_8);
+    assert_int_equal(combine_and_count(), 3 + 4);
+}

@@ -220,3 +220,99 @@ TEST_WITH(older_sessions_find_a_payer, setup, teardown) {
     fixture_reopen(&f);
     fixture_recount(&f);
 }
+
+/* --- the memory of the node --- */
+
+enum { SHARD_BYTES = 4 << 20 };
+
+static void raise_to(unsigned level) {
+    begin();
+    fixture_add_levels_to(&f.batch, level);
+    fixture_apply(&f);
+}
+
+/* Applies the batch as an entry that allows SHARD_BYTES for sessions. */
+static void apply_on_small_node(void) {
+    command_batch_set_budget(f.batch.data, 4 * COMMAND_BUDGET_UNIT);
+    command_batch_set_share(f.batch.data, 5);
+    fixture_apply(&f);
+}
+
+/* Tries to store 1,000 results from number 2 on, and returns how many were refused. */
+static unsigned fill_session(const char *project, unsigned session) {
+    enum { RESULTS = 1000 };
+    unsigned refused = 0;
+    begin();
+    add_open_by(project, COMMAND_TOKEN_OPEN, session, LIMIT_ONCE_TTL_MAX_MS);
+    for (uint64_t i = 0; i < RESULTS; i++) {
+        add_incr_by(project, &f.batch, session, 2 + 64 * i, 0, "n");
+    }
+    apply_on_small_node();
+    for (unsigned i = 1; i <= RESULTS; i++) {
+        refused += f.results[i].kind == RESULT_ERROR;
+    }
+    return refused;
+}
+
+TEST_WITH(sessions_share_the_memory_that_the_entry_allows, setup, teardown) {
+    raise_to(MACHINE_LEVEL_8);
+    unsigned last = 0;
+    while (fill_session("greedy", last) == 0) {
+        last++;
+    }
+    uint64_t bytes = machine_state(f.machine).session_memory_bytes;
+    assert_in_range(bytes, SHARD_BYTES / 100 * 38, SHARD_BYTES / 100 * 39);
+    assert_int_equal(fill_session("neighbor", 1000), 0);
+    fixture_recount(&f);
+    fixture_reopen(&f);
+    begin();
+    add_open_by("greedy", COMMAND_TOKEN_OPEN, 2000, TTL_MS);
+    add_incr_by("greedy", &f.batch, 0, 3, 0, "n");
+    add_incr_by("greedy", &f.batch, 0, 1, 0, "n"); /* DONE cannot pass it */
+    add_incr_by("greedy", &f.batch, 1, 65000, 65000, "n");
+    add_incr_by("greedy", &f.batch, 2, 65000, 65000, "n");
+    apply_on_small_node();
+    expect_error(&f.results[0], ERROR_BUSY);
+    expect_error(&f.results[1], ERROR_BUSY);
+    assert_int_equal(f.results[2].kind, RESULT_INTEGER);
+    assert_int_equal(f.results[4].kind, RESULT_INTEGER);
+    fixture_recount(&f);
+}
+
+TEST_WITH(a_shard_that_was_filled_at_level_7_admits_other_projects, setup, teardown) {
+    raise_to(MACHINE_LEVEL_7);
+    for (unsigned i = 0; i < 45; i++) {
+        assert_int_equal(fill_session("greedy", i), 0);
+    }
+    assert_true(machine_state(f.machine).session_memory_bytes > SHARD_BYTES);
+    raise_to(MACHINE_LEVEL_8);
+    assert_int_equal(fill_session("neighbor", 1000), 0);
+    assert_int_equal(fill_session("greedy", 45), 1000);
+}
+
+static void delete_greedy_project(unsigned level) {
+    raise_to(level);
+    assert_int_equal(fill_session("greedy", 1), 0);
+    assert_int_equal(fill_session("greedy", 2), 0);
+    assert_int_equal(fill_session("neighbor", 3), 0);
+    begin();
+    batch_add(&f.batch,
+              &(struct command){.kind = COMMAND_PROJECT_DELETE, .project = slice_of("greedy")},
+              NULL, 0);
+    add_incr_by("neighbor", &f.batch, 2, 1, 0, "n"); /* A client shares this session. */
+    apply_on_small_node();
+    fixture_reopen(&f);
+    tick(now_ms + 10000);
+    fixture_recount(&f);
+}
+
+TEST_WITH(deleting_a_project_ends_the_sessions_that_nobody_else_uses, setup, teardown) {
+    delete_greedy_project(MACHINE_LEVEL_8);
+    assert_int_equal(machine_state(f.machine).sessions, 2);
+    expect_error(incr(1, 1, 0), ERROR_NOSESSION);
+}
+
+TEST_WITH(level_7_keeps_the_sessions_of_a_deleted_project, setup, teardown) {
+    delete_greedy_project(MACHINE_LEVEL_7);
+    assert_int_equal(machine_state(f.machine).sessions, 3);
+}

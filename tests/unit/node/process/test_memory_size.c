@@ -23,8 +23,8 @@ static const char *const files[] = {"proc/self/cgroup",
                                     "sys/fs/cgroup/a/b/memory.max",
                                     "sys/fs/cgroup/memory/memory.limit_in_bytes",
                                     "sys/fs/cgroup/memory/a/memory.limit_in_bytes",
-"sys/fs/cgroup/a/memory.high",
-"sys/fs/cgroup/memory/memory.stat"};
+                                    "sys/fs/cgroup/a/memory.high",
+                                    "sys/fs/cgroup/memory/memory.stat"};
 enum { N_FOLDERS = sizeof folders / sizeof folders[0], N_FILES = sizeof files / sizeof files[0] };
 
 /* What memory_size() says where these files have these texts; NULL: there is none. */

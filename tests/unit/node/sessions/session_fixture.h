@@ -180,7 +180,9 @@ static inline int session_fixture_end(void **state) {
             complete_ok(i);
         }
     }
-    return t.host.n_sessions == 0 && t.host.n_operations == 0 && t.host.input_bytes == 0 ? 0 : -1;
+    return t.host.n_sessions == 0 && t.host.n_operations == 0 && t.host.memory.client_bytes == 0
+               ? 0
+               : -1;
 }
 
 static inline void feed_bytes(struct session *session, const void *bytes, size_t size) {

@@ -6,10 +6,11 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/connections/dispatch.h"
+#include "node/connections/memory_reclaim.h"
 #include "node/local/descriptors.h"
 #include "node/metrics/bounds.h"
 #include "node/metrics/status.h"
-#include "node/process/memory_ceiling.h"
+#include "node/process/memory_blame.h"
 #include "node/router/op.h"
 #include "node/sessions/auth/credentials.h"
 #include "node/sessions/replies/reply_memory.h"
@@ -20,6 +21,8 @@ enum { SECOND_US = 1000000, MAX_OPS = 256 };
 
 /* ---- projects ---- */
 
+static struct memory_ledger ledger;
+
 static uint64_t key_of(const struct project_limits *limits, unsigned number) {
     char name[32];
     snprintf(name, sizeof name, "project-%u", number);
@@ -27,7 +30,7 @@ static uint64_t key_of(const struct project_limits *limits, unsigned number) {
 }
 
 TEST(connections_of_a_project) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t a = key_of(limits, 1), b = key_of(limits, 2);
     assert_true(a != b && a != 0);
     assert_true(project_limits_move_connection(limits, 0, a, 2, 0) &&
@@ -45,7 +48,7 @@ TEST(connections_of_a_project) {
 }
 
 TEST(a_bucket_holds_a_second) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t key = key_of(limits, 1), wait_us = 0, now_us = 5 * (uint64_t)SECOND_US;
     for (int i = 0; i < 100; i++) {
         assert_true(project_limits_take_request(limits, key, 100, now_us, &wait_us));
@@ -73,7 +76,7 @@ TEST(a_bucket_holds_a_second) {
 }
 
 TEST(the_highest_rate) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t key = key_of(limits, 1), wait_us = 0;
     unsigned taken = 0;
     while (project_limits_take_request(limits, key, LIMIT_PROJECT_RATE, SECOND_US, &wait_us)) {
@@ -84,7 +87,7 @@ TEST(the_highest_rate) {
 }
 
 TEST(projects_share_the_connections) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_set_totals(limits, &(struct project_shares){.connections = 1000});
     unsigned taken = 0;
@@ -106,7 +109,7 @@ TEST(projects_share_the_connections) {
 }
 
 TEST(projects_share_what_is_under_way) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_set_totals(limits,
                               &(struct project_shares){.ops = 100, .op_bytes = UINT64_C(16) * GIB});
@@ -125,11 +128,12 @@ TEST(projects_share_what_is_under_way) {
     assert_int_equal(project_limits_ops(limits, greedy), 88);
     assert_true(project_limits_may_begin(limits, other, 1));
     project_limits_free(limits);
+    memory_ledger_free(&ledger);
 }
 
 /* The last of some large operations must not take more than there is: nobody else could begin. */
 TEST(large_operations_leave_room) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_set_totals(limits, &(struct project_shares){.op_bytes = 2 * MIB});
     unsigned n = 0;
@@ -142,10 +146,11 @@ TEST(large_operations_leave_room) {
     project_limits_begin_op(limits, other, 100000, 0);
     assert_true(project_limits_may_begin(limits, other, 100000));
     project_limits_free(limits);
+    memory_ledger_free(&ledger);
 }
 
 TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
-    struct project_limits *limits = project_limits_new(7);
+    struct project_limits *limits = project_limits_new(7, &ledger);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_set_totals(limits, &(struct project_shares){.ops = 100, .op_bytes = MIB});
     project_limits_begin_op(limits, other, 100, 0);
@@ -157,12 +162,13 @@ TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
         project_limits_end_op(limits, greedy, size);
     }
     project_limits_free(limits);
+    memory_ledger_free(&ledger);
 }
 
 /* 100,000 projects at once take little, and what is over is forgotten. */
 TEST(memory_of_many_projects) {
     enum { PROJECTS = 100000 };
-    struct project_limits *limits = project_limits_new(42);
+    struct project_limits *limits = project_limits_new(42, &ledger);
     uint64_t wait_us = 0, now_us = SECOND_US;
     for (unsigned i = 0; i < PROJECTS; i++) {
         assert_true(project_limits_take_request(limits, key_of(limits, i), 1, now_us, &wait_us));
@@ -171,7 +177,7 @@ TEST(memory_of_many_projects) {
         assert_false(project_limits_take_request(limits, key_of(limits, i), 1, now_us, &wait_us));
         assert_true(project_limits_move_connection(limits, 0, key_of(limits, i), 10, now_us));
     }
-    assert_true(project_limits_memory(limits) <= 7 * MIB);
+    assert_true(project_limits_memory(limits) <= 3 * MIB);
     for (unsigned second = 2; second < 200; second++) {
         now_us += 2 * SECOND_US;
         for (unsigned i = 0; i < 5000; i++) {
@@ -340,7 +346,7 @@ static void begin(bool required, unsigned connections, unsigned rate) {
     secret_digest(slice_of("service-secret"), t.credentials.service);
     secret_digest(slice_of("admin-secret"), t.credentials.admin);
     t.host.credentials = &t.credentials;
-    t.host.projects = project_limits_new(99);
+    t.host.projects = project_limits_new(99, &t.host.memory);
 }
 
 static struct session *dial(void) {
@@ -351,8 +357,7 @@ static void end(void) {
     complete_all();
     project_limits_free(t.host.projects);
     assert_int_equal(t.host.n_sessions, 0);
-    assert_int_equal(t.host.input_bytes, 0);
-    assert_int_equal(t.host.charged_reply_bytes, 0);
+    assert_int_equal(t.host.memory.client_bytes, 0);
     assert_int_equal(t.host.n_operations, 0);
 }
 
@@ -580,7 +585,7 @@ TEST(half_received_commands_make_room) {
         assert_string_equal(ask(greedy[i], part), "");
     }
     assert_string_equal(ask(other, part), "");
-    assert_true(t.host.input_bytes <= 4 * MIB);
+    assert_true(memory_ledger_input(&t.host.memory) <= 4 * MIB);
     greedy[3] = dial();
     assert_string_equal(ask(greedy[3], part), ""); /* of nobody yet */
     unsigned gone = 0;
@@ -846,6 +851,56 @@ TEST(refusals_under_pressure) {
     end();
 }
 
+TEST(the_largest_owners_are_blamed_first) {
+    const uint64_t max = 512 * MIB, full = memory_threshold(max, MEMORY_WRITES_STOP);
+    memory_ledger_charge(&ledger, 10, MEMORY_INPUT, 200 * MIB);
+    memory_ledger_charge(&ledger, 11, MEMORY_REPLIES, 20 * MIB);
+    struct memory_blame blame = memory_blame_decide(&ledger, full, max);
+    assert_true(memory_blame_refuses(&blame, MEMORY_NO_WRITES, 200 * MIB, false));
+    assert_false(memory_blame_refuses(&blame, MEMORY_NO_WRITES, 20 * MIB, true));
+    assert_true(memory_blame_refuses(&blame, MEMORY_NO_READS_OR_WRITES, 0, false));
+    /* What is left explains too little of the shortage. */
+    memory_ledger_charge(&ledger, 10, MEMORY_INPUT, -(int64_t)(200 * MIB));
+    blame = memory_blame_decide(&ledger, full, max);
+    assert_true(memory_blame_refuses(&blame, MEMORY_NO_WRITES, 0, true));
+    assert_false(memory_blame_refuses(&blame, MEMORY_NO_WRITES, 20 * MIB, false));
+    memory_ledger_free(&ledger);
+}
+
+static unsigned count_closed(const char *project) {
+    unsigned n = 0;
+    LIST_EACH(const struct session, session, &t.host.sessions, link) {
+        n += session->closing && slice_equal(session_project(session), slice_of(project));
+    }
+    return n;
+}
+
+TEST(only_the_largest_owner_is_refused_and_disconnected) {
+    const uint64_t max = 512 * MIB, used = memory_threshold(max, MEMORY_WRITES_STOP);
+    begin(false, 0, 0);
+    for (unsigned i = 0; i < 3000; i++) {
+        (void)begin_upload(i < 2900 ? "loud" : "medium", 40000);
+    }
+    struct session *loud = dial(), *quiet = dial();
+    assert_string_equal(ask(loud, "AUTH loud x\r\n"), "+OK\r\n");
+    t.memory = MEMORY_NO_WRITES;
+    t.host.blame = memory_blame_decide(&t.host.memory, used, max);
+    assert_string_equal(ask(quiet, "SET k v\r\n"), "");
+    complete_all();
+    assert_non_null(strstr(ask(loud, "GET k\r\n"), "this project's clients hold"));
+    assert_string_equal(ask(loud, "FLUSHDB\r\n"), "");
+    complete_all();
+    assert_false(begin_upload("medium", 40000)->closing);
+    assert_true(begin_upload("loud", 40000)->input.memory < 1024);
+    assert_true(memory_reclaim(&t.host, used, max));
+    assert_in_range(count_closed("loud"), 1100, 1300); /* 64 MiB */
+    assert_int_equal(count_closed("medium") + loud->closing + quiet->closing, 0);
+    assert_true(memory_reclaim(&t.host, max, max));
+    assert_false(memory_reclaim(&t.host, max, max)); /* The rest is within the allowance. */
+    free_sessions();
+    end();
+}
+
 TEST(who_is_idle) {
     begin(true, 0, 0);
     struct session *session = dial();
@@ -872,16 +927,16 @@ TEST(who_is_idle) {
 TEST(rest) {
     begin(false, 0, 0);
     struct session *session = dial();
-    uint64_t fresh = t.host.input_bytes;
+    uint64_t fresh = memory_ledger_input(&t.host.memory);
     ask(session, "PING\r\n");
-    uint64_t used = t.host.input_bytes;
+    uint64_t used = memory_ledger_input(&t.host.memory);
     assert_true(used > fresh);
     session_trim(session);
-    assert_int_equal(t.host.input_bytes, fresh);
+    assert_int_equal(memory_ledger_input(&t.host.memory), fresh);
     assert_string_equal(ask(session, "PING\r\n"), "+PONG\r\n");
     ask(session, "ECH");
     session_trim(session);
-    assert_int_equal(t.host.input_bytes, used);
+    assert_int_equal(memory_ledger_input(&t.host.memory), used);
     assert_string_equal(ask(session, "O a\r\n"), "$1\r\na\r\n");
     session_free(session);
     end();

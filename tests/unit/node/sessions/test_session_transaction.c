@@ -244,7 +244,7 @@ TEST_WITH(bytes_are_bounded, setup, session_fixture_end) {
     const char *text = sent();
     assert_memory_equal(text, "-TOOBIG transaction of 157", 26);
     assert_non_null(strstr(text, " bytes exceeds the limit of 1572864 bytes\r\n"));
-    assert_true(t.host.input_bytes < MAX_VALUE);
+    assert_true(memory_ledger_input(&t.host.memory) < MAX_VALUE);
     assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
 }
 
@@ -264,7 +264,7 @@ TEST_WITH(memory_is_bounded_over_all_connections, setup, session_fixture_end) {
             n++;
             break;
         }
-        assert_true(t.host.input_bytes >= (n + 1) * (MAX_VALUE - 64 * 1024));
+        assert_true(memory_ledger_input(&t.host.memory) >= (n + 1) * (MAX_VALUE - 64 * 1024));
     }
     assert_memory_equal(reply, "-BUSY this node is buffering", 28);
     assert_true(n > 2 && n < 8);

@@ -99,7 +99,7 @@ static int teardown(void **state) {
     feed_free(t.feed);
     projects_free(&t.projects);
     machine_events_free(&t.events);
-    return t.host.reply_bytes == 0 && t.host.input_bytes == 0 ? 0 : -1;
+    return t.host.memory.client_bytes == 0 ? 0 : -1;
 }
 
 /* Answers the reads with which new subscriptions get their barrier, except those with a token. */
@@ -453,7 +453,7 @@ TEST_WITH(copies_of_a_large_message_wait_for_memory, setup, teardown) {
     session_free(t.session);
     feed_free(t.feed);
     t.host.port.feed = t.feed = feed_new(1, MIB);
-    t.host.projects = project_limits_new(7);
+    t.host.projects = project_limits_new(7, &t.host.memory);
     project_limits_set_totals(t.host.projects, &(struct project_shares){.names = 2 * sizeof text});
     for (unsigned i = 0; i < 2; i++) {
         t.session = sessions[i] = session_new(&t.host, "client", "node", on_wake, NULL);
@@ -857,10 +857,11 @@ TEST_WITH(a_write_during_a_read_only_script_invalidates_its_reply, setup, teardo
 
 TEST_WITH(another_projects_subscriptions_leave_room_for_tracked_keys, setup, teardown) {
     struct session *unlimited = t.session;
-    struct project_limits *limits = t.host.projects = project_limits_new(7);
+    struct project_limits *limits = t.host.projects = project_limits_new(7, &t.host.memory);
     uint64_t project = project_limits_key(limits, slice_of("default"));
     project_limits_set_totals(limits, &(struct project_shares){.names = MIB});
-    project_limits_charge_pubsub(limits, project_limits_key(limits, slice_of("other")), MIB / 3, 0);
+    uint64_t other = project_limits_key(limits, slice_of("other"));
+    memory_ledger_charge(&t.host.memory, other, MEMORY_SUBSCRIPTIONS, MIB / 3);
     t.session = session_new(&t.host, "client", "node", on_wake, NULL);
     start_tracking("CLIENT TRACKING ON\r\n");
     unsigned n_keys = 0;
@@ -874,6 +875,7 @@ TEST_WITH(another_projects_subscriptions_leave_room_for_tracked_keys, setup, tea
     assert_true(project_limits_may_subscribe(limits, project));
     session_free(t.session);
     assert_true(project_limits_may_track(limits, project));
+    memory_ledger_charge(&t.host.memory, other, MEMORY_SUBSCRIPTIONS, -(int64_t)(MIB / 3));
     project_limits_free(limits);
     t.host.projects = NULL;
     t.session = unlimited;
