@@ -65,6 +65,9 @@ export interface ClusterNode {
     connections_max: number | null;
     memory_bytes: number | null;
     memory_max_bytes: number | null;
+    /** Nodes of earlier releases omit these two. The holders are ordered by size. */
+    memory_kinds?: { kind: string; bytes: number }[];
+    memory_holders?: { project: string; bytes: number }[];
     disk_free_bytes: number | null;
     disk_total_bytes: number | null;
     disk_reserve_bytes: number | null;

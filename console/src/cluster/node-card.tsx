@@ -11,6 +11,7 @@ const DAY_MS = 86_400_000;
 const CERTIFICATE_SOON_MS = 14 * DAY_MS;
 /** The fraction of a node's connection limit that counts as high usage. */
 const MANY = 0.8;
+const SMALL_BYTES = 128 * 1024;
 
 function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
     const state = nodeState(cluster, node);
@@ -52,6 +53,24 @@ function shardsOf(node: ClusterNode, cluster: Cluster): string {
     return isPlaced(cluster) ? `holds ${held.length} of ${all}, ${leads}` : `${leads} of ${all}`;
 }
 
+/** Lists the kinds of memory that matter, and the projects that hold the most. */
+function MemoryLedger({ node }: { node: ClusterNode }): JSX.Element | null {
+    const kinds = (node.memory_kinds ?? []).filter((each) => each.bytes >= SMALL_BYTES).sort((a, b) => b.bytes - a.bytes);
+    const holders = node.memory_holders ?? [];
+    if (kinds.length === 0) {
+        return null;
+    }
+    return (
+        <details class="hint memory">
+            <summary>Memory by kind and project</summary>
+            <p>{kinds.map((each) => `${each.kind.replace("_", " ")} ${bytes(each.bytes)}`).join(" · ")}</p>
+            {holders.length > 0 && (
+                <p>Largest holders: {holders.map((each) => `${each.project} ${bytes(each.bytes)}`).join(" · ")}</p>
+            )}
+        </details>
+    );
+}
+
 /** Shows a node's metrics. Those of an unresponsive node are stale, so they are hidden. */
 function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { disk_total_bytes: disk, disk_free_bytes: free, memory_bytes: memory } = node;
@@ -80,6 +99,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                     text={ceiling > 0 ? `${bytes(memory)} of ${bytes(ceiling)}` : bytes(memory)}
                 />
             )}
+            <MemoryLedger node={node} />
             <p class="hint">
                 {shardsOf(node, cluster)} ·{" "}
                 <span class={has_many ? "soon" : ""}>
