@@ -319,3 +319,7 @@ void scripts_free(struct scripts *scripts) {
 void scripts_set_budget(struct scripts *scripts, uint64_t bytes) {
     scripts->options.budget_bytes = bytes;
 }
+
+uint64_t scripts_waiting_bytes(const struct scripts *scripts) {
+    return scripts->waiting_bytes;
+}

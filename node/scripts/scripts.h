@@ -44,6 +44,9 @@ void scripts_free(struct scripts *scripts);
 /* Replaces scripts_options.budget_bytes. */
 void scripts_set_budget(struct scripts *scripts, uint64_t bytes);
 
+/* Returns the memory of the queued calls. */
+uint64_t scripts_waiting_bytes(const struct scripts *scripts);
+
 /* Runs an EVAL_RO command. `op` must stay valid until its `done` callback. */
 void scripts_submit(struct scripts *scripts, struct op *op);
 /* Advances all scripts. Call it at the end of each loop iteration, after applying entries and

@@ -194,7 +194,8 @@ void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms) {
     count_refusals(monitor);
 }
 
-void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *status) {
+void memory_monitor_fill_status(struct memory_monitor *monitor, uint64_t script_bytes,
+                                struct status *status) {
     uint64_t *bytes = monitor->sessions->memory.bytes;
     const struct router_stats routed = router_stats(monitor->router);
     bytes[MEMORY_ONCE] = bytes[MEMORY_ROWS] = bytes[MEMORY_PEERS] = 0;
@@ -205,6 +206,7 @@ void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *s
     for (unsigned i = 0; i < status->n_nodes; i++) {
         bytes[MEMORY_PEERS] += status->nodes[i].queued_bytes;
     }
+    bytes[MEMORY_SCRIPTS] = script_bytes;
     bytes[MEMORY_FEED] = status->feed_bytes;
     bytes[MEMORY_LOG] = status->log.cache_bytes + status->log.queued_bytes;
     bytes[MEMORY_RESULTS] = router_result_bytes(monitor->router);
@@ -216,19 +218,35 @@ void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *s
     status->memory = monitor->ceiling;
 }
 
+/* New buffers may have reused free memory that is resident already, so the estimate alone must not
+ * raise the level. */
+__attribute__((cold, noinline)) static enum memory_level
+confirm_shortage(struct memory_monitor *monitor, enum memory_level before, uint64_t *used) {
+    struct memory_ceiling *ceiling = &monitor->ceiling;
+    uint64_t step = ceiling->max / BLAME_STEPS;
+    if (ceiling->level > before) {
+        ceiling->level = before;
+        trim(monitor, clock_monotonic_ms());
+        if (counted_bytes(monitor) > ceiling->counted + step) {
+            measure(monitor);
+        }
+        (void)memory_ceiling_level(ceiling, counted_bytes(monitor), expected_bytes(monitor));
+    }
+    *used = used_bytes(monitor);
+    /* Only a measurement shows freed memory, so only a rise changes the blame in between. */
+    if (*used + expected_bytes(monitor) > monitor->blamed_bytes + step) {
+        decide_blame(monitor, *used + expected_bytes(monitor));
+    }
+    return ceiling->level;
+}
+
 enum memory_level memory_monitor_level(struct memory_monitor *monitor, uint64_t *used,
                                        uint64_t *max) {
-    if (monitor->ceiling.max == 0) {
+    enum memory_level before = monitor->ceiling.level;
+    *max = monitor->ceiling.max;
+    if (memory_ceiling_level(&monitor->ceiling, counted_bytes(monitor), expected_bytes(monitor)) ==
+        MEMORY_ENOUGH) {
         return MEMORY_ENOUGH;
     }
-    uint64_t counted = counted_bytes(monitor);
-    *used = memory_ceiling_used(&monitor->ceiling, counted);
-    *max = monitor->ceiling.max;
-    uint64_t expected = expected_bytes(monitor);
-    enum memory_level level = memory_ceiling_level(&monitor->ceiling, counted, expected);
-    /* Only a measurement shows freed memory, so only a rise changes the blame in between. */
-    if (level != MEMORY_ENOUGH && *used + expected > monitor->blamed_bytes + *max / BLAME_STEPS) {
-        decide_blame(monitor, *used + expected);
-    }
-    return level;
+    return confirm_shortage(monitor, before, used);
 }

@@ -6,9 +6,12 @@ const struct charges *keyspace_charges(const struct operation *op) {
     return charges_of(op->context->keyspace);
 }
 
+/* A script's process does not know the shard's level, and the replay of its writes must fit the
+ * budget at any level. */
 void keyspace_discount_bitmaps(const struct operation *op, bool is_reading) {
+    bool is_discounted = is_reading && !op->context->keyspace->is_mirror;
     op->context->keyspace->budget.discount_shift =
-        is_reading ? keyspace_charges(op)->bitmap_discount_shift : 0;
+        is_discounted ? keyspace_charges(op)->bitmap_discount_shift : 0;
 }
 
 bool keyspace_charge_computation(struct operation *op, uint64_t units) {

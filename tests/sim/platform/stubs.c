@@ -92,6 +92,17 @@ void http_publish_status(struct http *http, const struct status *status) {
     node_set_ready(process_current()->node, readiness_is_ready(status));
 }
 
+void http_report_memory(struct http *http, struct memory_ledger *ledger, bool is_due) {
+    (void)http;
+    (void)ledger;
+    (void)is_due;
+}
+
+void http_set_blame(struct http *http, const struct memory_blame *blame) {
+    (void)http;
+    (void)blame;
+}
+
 void http_set_tls(struct http *http, const struct tls_keys *keys) {
     (void)http;
     (void)keys;
