@@ -293,8 +293,9 @@ static size_t session_input_memory(const struct session *session) {
 
 /* A short header can make the parser allocate a buffer, and one read can feed thousands of lanes,
  * so the memory cannot wait until the transport frees the session. */
-static void session_refuse_input(struct session *session, const struct error *error) {
-    session_close_at_limit(session, CLIENT_LIMIT_MEMORY, error);
+static void session_refuse_input(struct session *session, enum client_limit client_limit,
+                                 const struct error *error) {
+    session_close_at_limit(session, client_limit, error);
     if (!session->pending.exists) {
         resp_parser_discard(session->input.parser);
         session_memory_set_input(session, session_input_memory(session));
@@ -312,7 +313,7 @@ static void session_limit_large_input(struct session *session) {
                       "this node is buffering %llu bytes of incomplete commands, more than the "
                       "limit of %llu bytes; try again later",
                       (unsigned long long)input_bytes, (unsigned long long)host->limits.max_input);
-            session_close_at_limit(heaviest, CLIENT_LIMIT_INPUT, &error);
+            session_refuse_input(heaviest, CLIENT_LIMIT_INPUT, &error);
             session_notify(heaviest);
             return;
         }
@@ -320,7 +321,7 @@ static void session_limit_large_input(struct session *session) {
     /* The limit on input may have ignored this session, but the node's limit does not. */
     if ((input_bytes <= host->limits.max_input || session_memory_is_frozen(session)) &&
         session_memory_check(session, true, &error) != ERROR_NONE) {
-        session_refuse_input(session, &error);
+        session_refuse_input(session, CLIENT_LIMIT_MEMORY, &error);
     }
 }
 
@@ -340,7 +341,7 @@ __attribute__((noinline)) static void session_charge_input(struct session *sessi
                (session_is_mid_command(session) || transaction_memory(&session->transaction) > 0) &&
                session_memory_check(session, true, &error) != ERROR_NONE &&
                session_memory_is_frozen(session)) {
-        session_refuse_input(session, &error);
+        session_refuse_input(session, CLIENT_LIMIT_MEMORY, &error);
     }
 }
 

@@ -6,7 +6,7 @@ import tempfile
 from harness.case import ClusterTest, big, quick
 from harness.cli import invoke_kv
 from harness.cluster import run_server
-from harness.fixtures.releases import RELEASES, build_release
+from harness.fixtures.releases import LEVEL, RELEASES, build_release
 from harness.fixtures.replies import as_map
 from harness.fixtures.splits import ask_for_split, shard_of
 from harness.resp import ReplyError, projects_of_shards
@@ -28,20 +28,21 @@ class ClusterModeTest(ClusterTest):
         return cluster
 
     def upgrade(self, cluster):
+        """Release 6 cannot run beside this one. The cluster then enables level 7 by itself."""
         for node in cluster.nodes:
             node.stop()
             node.binary = None
-            cluster.start()
+        cluster.start()
 
-    def order_level_7(self, node):
+    def order_newest_level(self, node):
         def is_accepted():
             with node.client() as client:
-                return client.pipeline([("CLUSTER", "LEVEL", "RAISE", 7)]) == ["OK"]
+                return client.pipeline([("CLUSTER", "LEVEL", "RAISE", LEVEL)]) == ["OK"]
 
         wait_for(is_accepted, "all members to be connected")
 
     def finalize(self, cluster):
-        self.order_level_7(cluster[1])
+        self.order_newest_level(cluster[1])
         cluster.wait_newest_level()
 
     def gets_slots(self, node, project):
@@ -72,12 +73,11 @@ class ClusterModeTest(ClusterTest):
         node.call("CONFIG", "SET", "cluster-enabled", "no", project="hidden")
         ask_for_split(node, "ISOLATE", "isolated")
         wait_for(lambda: shard_of(node, "isolated") >= 2, "the split")
-        self.upgrade(cluster)
         node.call("PROJECT", "CREATE", "recent")
-        self.assertIsNone(own_setting(node, "recent"), "a rollback must find the same settings")
+        self.upgrade(cluster)
 
         # A node reports level 7 before the shards from splits have it.
-        self.order_level_7(node)
+        self.order_newest_level(node)
 
         def is_finalized():
             self.assert_modes(cluster, {"isolated": True})

@@ -1,6 +1,7 @@
 """A limit that Redis does not have rolls back the whole transaction."""
 
 from harness.case import ClusterTest, asan, quick
+from harness.fixtures.releases import RELEASES, build_release
 from harness.resp import ReplyError
 
 MIB = 1 << 20
@@ -63,10 +64,10 @@ class AllOrNothingTest(ClusterTest):
         self.assert_rolled_back("QUOTA", commit, ("SETBIT", "b", 8 * 950000, 1))
         fields = "GET", "u8", 0, "SET", "u8", 8 * 950000, 1
         self.assert_rolled_back("QUOTA", commit, ("BITFIELD", "b", *fields))
-        self.assert_rolled_back("QUOTA", commit, *[("INCRBYFLOAT", n, "1e300") for n in range(90)])
+        self.assert_rolled_back("QUOTA", commit, *[("INCRBYFLOAT", n, "1e300") for n in range(400)])
         self.assert_rolled_back("QUOTA", commit, ("COPY", "a", "b"))
         self.assert_rolled_back("QUOTA", commit, ("STAGE", "COMMIT", 2), ("COPY", "a", "b"))
-        later = ("SET", "imported", bytes(10000)), ("DEL", "s"), ("PUBLISH", "news", bytes(50000))
+        later = ("SET", "imported", bytes(50000)), ("DEL", "s"), ("PUBLISH", "news", bytes(50000))
         later += ("SETBIT", "done", 0, 1), ("MOVE", "imported", 1), ("DBSIZE",)
         self.assertEqual(self.execute(commit, *later), ["OK", "OK", 1, 0, 0, 1, 2])
         self.assertEqual(self.execute(("DEL", "a"), ("SETRANGE", "b", 950000, "x")), [1, 950001])
@@ -100,10 +101,32 @@ class AllOrNothingTest(ClusterTest):
             self.assertEqual(client.call("GET", "balance"), b"500")
 
 
-class ReplacementOutageTest(ClusterTest):
+class ReplacementAtLevel7Test(ClusterTest):
+    """Until the upgrade is finalized, the gateway limits the writes after STAGE COMMIT."""
+
+    def start(self, n, **settings):
+        cluster = self.make_cluster(n, shards=1, **settings)
+        for node in cluster.nodes:
+            node.binary = build_release(RELEASES[7])
+        cluster.start().wait_newest_level()
+        for node in cluster.nodes:
+            node.stop()
+            node.binary = None
+        return cluster.start()
+
+    def test_later_writes_get_a_small_part_of_the_quota(self):
+        node = self.start(1)[1]
+        node.call("PROJECT", "CREATE", "shop", "QUOTA", MIB)
+        with node.client("shop") as client:
+            client.call("STAGE", "BEGIN", 1)
+            commit = ("MULTI",), ("STAGE", "COMMIT", 1)
+            for write in ("SET", "k", bytes(50000)), ("SETRANGE", "k", 50000, "x"), ("COPY", 1, 2):
+                self.assertEqual(client.pipeline([*commit, write, ("EXEC",)])[-1].code, "QUOTA")
+            replies = client.pipeline([*commit, ("SET", "k", bytes(10000)), ("EXEC",)])
+            self.assertEqual(replies[-1], ["OK", "OK"])
+
     def test_exec_reports_that_the_quota_could_not_be_read(self):
-        cluster = self.start_cluster(3, shards=1, request_timeout_ms=1000)
-        cluster.wait_newest_level()
+        cluster = self.start(3, request_timeout_ms=1000)
         with cluster[3].client("shop") as client:
             cluster[1].kill()
             cluster[2].kill()

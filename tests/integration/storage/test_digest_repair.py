@@ -7,6 +7,7 @@ from harness.cli import invoke_kv
 from harness.cluster import run_server
 from harness.fixtures.archive import Archiver, Archives
 from harness.fixtures.releases import RELEASES, build_release, digests, stop_in_one_state
+from harness.wait import wait_for
 
 ATTEMPTS = 20  # The fault needs all writes of an attempt in one log entry.
 NEIGHBORS = "shop", "blog"
@@ -18,7 +19,9 @@ class DigestRepairTest(Archives):
         cluster = self.make_cluster(n, shards=1)
         for node in cluster.nodes:
             node.binary = None if node.id in upgraded else build_release(RELEASES[7])
-        cluster.start().wait_newest_level()
+        cluster.start()
+        for node in cluster.nodes:
+            wait_for(lambda n=node: n.info()["feature_level"] == "7", "feature level 7")
         return cluster
 
     def upgrade(self, node):

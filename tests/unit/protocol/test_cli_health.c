@@ -92,6 +92,18 @@ TEST_WITH(links, setup, NULL) {
     assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 3 cannot reach node 1\n");
 }
 
+TEST_WITH(a_node_that_is_short_of_memory_is_not_healthy, setup, NULL) {
+    says(2, "memory_pressure:1\r\nused_memory_rss:408944640\r\nmaxmemory:536870912\r\n");
+    assert_health(HEALTH_DEGRADED, &health_for_status,
+                  "node 2 refuses writes because it is short of memory: it uses 390 of 512 MiB\n");
+    says(2, "memory_kind:1048576 rows\r\nmemory_kind:314572800 input\r\n"
+            "memory_holder:209715200 my shop\r\n");
+    assert_health(HEALTH_DEGRADED, &health_for_status,
+                  "node 2 refuses writes because it is short of memory: it uses 390 of 512 MiB, "
+                  "with 300 MiB for input; the largest holder, with 200 MiB, is 'my shop'\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+}
+
 TEST_WITH(a_wrong_clock_is_named, setup, NULL) {
     says(1, "wall_clock_ahead_s:-7200\r\n");
     assert_health(HEALTH_GOOD, &health_for_status, ""); /* the others run an earlier release */
