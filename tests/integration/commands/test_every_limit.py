@@ -133,6 +133,7 @@ WITHOUT_CASE: dict[str, tuple[str, ...]] = {
     ),
     "it needs several nodes or an earlier feature level": (
         "the reply of # bytes is too large",
+        "'*' could exceed the quota together with the transaction's STAGE COMMIT",
         "the request exceeds the limit of # words",
     ),
     "no transaction or script can contain the command": (

@@ -10,6 +10,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from harness.cluster import Node
 from harness.lanes import DATA, DATA_MAX, OPEN, Multiplexed, frame
@@ -21,6 +22,7 @@ Login = tuple[str, str]
 SIZES = {"small": (28_000, 32_000), "large": (200_000, 250_000)}
 SESSIONS_MAX = {"resp": 9_500, "lanes": 30_000, "http": 9_000}
 OFFERED_MAX = 600 * MIB
+IDEMPOTENT_WRITES = 130_000
 STORED_KEY = "stored"  # Each project has a value of the large size under this key.
 LANE_WINDOW = 262144
 STALL_S = 3  # A node that reads nothing for this long has stopped the client.
@@ -214,10 +216,10 @@ class Flood:
                     )
                 )
 
-    def open_idempotency_sessions(self, transport: str, stride: int, results: int) -> None:
+    def open_idempotency_sessions(self, transport: str, stride: int) -> None:
         """Numbers the writes `stride` apart, and acknowledges none."""
-        writes_left = 130_000
-        per_project = writes_left // len(self.logins)
+        results = 500  # in each session
+        per_project = IDEMPOTENT_WRITES // len(self.logins)
         for login in self.logins:
             with self.client(transport, login) as client:
                 for _ in range(max(per_project // results, 1)):
@@ -256,7 +258,7 @@ def scenarios() -> Iterator[Scenario]:
                     yield Scenario(
                         f"{holding.name}/{transport}/{label}/{projects}",
                         projects,
-                        lambda flood, h=holding, t=transport, s=size: flood.open(h, t, s),
+                        partial(Flood.open, holding=holding, transport=transport, size=size),
                         is_http=transport == "http",
                     )
         for transport in ("resp", "lanes"):
@@ -264,6 +266,6 @@ def scenarios() -> Iterator[Scenario]:
                 yield Scenario(
                     f"idempotency/{transport}/{label}/{projects}",
                     projects,
-                    lambda flood, t=transport, s=stride: flood.open_idempotency_sessions(t, s, 500),
+                    partial(Flood.open_idempotency_sessions, transport=transport, stride=stride),
                     is_replicated=True,
                 )

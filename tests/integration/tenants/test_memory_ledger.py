@@ -232,7 +232,7 @@ class OwnerTest(Ledgers):
         (holding,) = (each for each in HOLDINGS if each.name == "transactions")
         flood.open(holding, "lanes", SIZES["small"][0])
         wait_for(lambda: Sample(self.node).holders.get("loud-0", 0) > 64 * MIB, "the holder")
-        wait_for(lambda: self.status()["health"] == "healthy", "the shortage to end")
+        wait_for(lambda: self.status()["health"] == "good", "the shortage to end")
         (node,) = self.status()["nodes"]
         self.assertEqual(node["memory_holders"][0]["project"], "loud-0")
         self.assertEqual(max(node["memory_kinds"], key=lambda each: each["bytes"])["kind"], "input")
