@@ -106,6 +106,13 @@ void mem_enable_large_cache(void) {
     is_cache_enabled = true;
 }
 
+size_t mem_cached_bytes(void) {
+    pthread_mutex_lock(&cache_lock);
+    size_t bytes = cached_bytes;
+    pthread_mutex_unlock(&cache_lock);
+    return bytes;
+}
+
 void mem_trim(bool all) {
     void *blocks[CACHE_ENTRIES];
     unsigned n = 0;

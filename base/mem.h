@@ -32,3 +32,5 @@ void mem_enable_large_cache(void);
 /* mem_trim() frees the cached blocks that were unused for MEM_IDLE_TRIMS calls, or all of them. */
 enum { MEM_LARGE = 1 << 20, MEM_IDLE_TRIMS = 20 };
 void mem_trim(bool all);
+/* Returns the size of the cached blocks, which malloc() counts as in use. */
+size_t mem_cached_bytes(void);

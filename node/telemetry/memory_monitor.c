@@ -14,8 +14,8 @@ enum {
     /* Clients get this long to finish what they have begun, unless the usage keeps rising. */
     RECLAIM_AFTER_MS = 2000,
     RECLAIM_AGAIN_MS = 100,
-    BLAME_STEPS =
-        64, /* The blame is decided again when the usage rises by this part of the limit. */
+    /* The blame is decided again when the usage rises by this part of the limit. */
+    BLAME_STEPS = 64,
     OPERATION_BYTES = sizeof(struct op) + 256 /* with its session's slot for the reply */
 };
 

@@ -2,6 +2,7 @@
 #include <malloc.h>
 #include <sys/resource.h>
 
+#include "base/mem.h"
 #include "node/http/server/http_internal.h"
 #include "node/process/crash.h"
 #include "os/clock.h"
@@ -33,8 +34,10 @@ void process_metrics_gather(struct metrics_process *process, uint64_t start_ms, 
     process->start_ms = start_ms;
     process->build_id = crash_build_id();
     process->age_ms = now_ms > taken_ms ? now_ms - taken_ms : 0;
-    process->heap_bytes = heap.uordblks + heap.hblkhd;
-    process->heap_free_bytes = heap.fordblks;
+    size_t allocated = heap.uordblks + heap.hblkhd, cached = mem_cached_bytes();
+    cached = cached < allocated ? cached : allocated; /* They are not measured at the same time. */
+    process->heap_bytes = allocated - cached;
+    process->heap_free_bytes = heap.fordblks + cached;
     process->cpu_ms = milliseconds_of(usage.ru_utime) + milliseconds_of(usage.ru_stime);
     process->open_files = count_open_files();
     process->open_files_max = files.rlim_cur;

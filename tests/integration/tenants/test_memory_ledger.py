@@ -301,6 +301,26 @@ class OwnerTest(Ledgers):
 
 class OrdinaryLoadTest(Ledgers):
     @big
+    def test_five_thousand_projects_are_refused_nothing(self):
+        """Each has an open transaction, tracked keys and three abandoned idempotency sessions."""
+        self.start(1)
+        clients = [
+            self.enterContext(self.node.client(credentials=login))
+            for login in self.create("tenant", 5000)
+        ]
+        for client in clients:
+            client.pipeline([("HELLO", 3), ("CLIENT", "TRACKING", "ON")])
+            sessions = client.pipeline([("ONCE", "OPEN")] * 3)
+            writes = [("ONCE", each, n, "SET", n, bytes(1000)) for each in sessions for n in (1, 2)]
+            unfinished = ("MULTI",), ("SET", "b", bytes(4000))
+            replies = client.pipeline([*writes, ("GET", "a"), *unfinished])
+            self.assertEqual(replies, [*["OK"] * 6, None, "OK", "QUEUED"])
+        (sample,) = settled_samples([self.node])
+        self.report(f"{self.peak_bytes(self.node) // MIB} MiB, ledger {sample.ledger // MIB} MiB")
+        for client in clients:
+            self.assertEqual(client.call("EXEC"), ["OK"])
+
+    @big
     def test_memory_levels_off(self):
         """Each invocation opens an idempotency session and abandons it, so memory must rise until
         the first ones expire. That takes ten minutes by default, or two fifths of this test."""
