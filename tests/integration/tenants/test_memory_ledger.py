@@ -174,14 +174,23 @@ class Ledgers(ClusterTest):
             f"MiB, ledger {during[0].ledger // MIB} MiB, unexplained "
             f"{(during[0].unexplained - before[0].unexplained) / MIB:+.0f} MiB {problems or ''}"
         )
+        self.await_freed_clients()
+        return problems
+
+    def await_freed_clients(self):
+        """The node completes the requests of closed sessions, which can be gigabytes of reads."""
+
+        def in_flight():
+            return Sample(self.node).kinds.get("requests", 0)
 
         def is_freed():
             sample = Sample(self.node)
-            require(sample.clients < 2 * MIB, sample.kinds)
+            require(sample.clients - sample.kinds.get("requests", 0) < 2 * MIB, sample.kinds)
             return True
 
-        wait_for(is_freed, "the clients' memory to be freed", 60)
-        return problems
+        wait_for(is_freed, "the sessions' memory to be freed", 60)
+        while (left := in_flight()) > 10_000:
+            wait_for(lambda most=left * 0.9: in_flight() < most, "requests to complete", 60, 0.5)
 
     def await_released_sessions(self):
         for node in self.cluster.nodes:

@@ -68,6 +68,7 @@ class PagesTest(ClusterTest):
         self.assertEqual({name: kind for name, (kind, _) in table.items()}, page.types)
         self.assertEqual(page.samples.pop("invokekv_certificate_expiry_time_seconds"), [])
         self.assertEqual(page.samples.pop("invokekv_ca_expiry_time_seconds"), [])
+        self.assertEqual(page.samples.pop("invokekv_memory_holder_bytes"), [])  # All hold little.
         for family, samples in page.samples.items():
             kind, labels = table[family]
             self.assertTrue(samples, f"{family} has no sample")
