@@ -50,6 +50,10 @@ uint64_t kernel_random(uint64_t below) {
     return below - 1;
 }
 
+uint64_t kernel_now(void) {
+    return 0;
+}
+
 uint64_t kernel_delay(uint64_t mean) {
     return mean;
 }
