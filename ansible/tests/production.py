@@ -21,7 +21,7 @@ from releases import BACKUP_CONF, NODE_CONF, assert_current_archiver
 from releases import released_package, version_of, wait_until
 from years import create_old_ca
 
-RELEASE = "80b680d4"
+RELEASE = "2cf15cd1"
 NODES = (1, 2, 3)
 S3_PORT = 9010
 FAULT = re.compile(r"(?:assertion failed|malformed message|replicas differ).*")

@@ -12,7 +12,7 @@ from recovery import KILL, assert_equal_contents, contents
 from upgrades import package_versions, processes, renamed
 
 # The commit of the release that has each feature level.
-RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130", 5: "ef068b1d", 6: "80b680d4"}
+RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130", 5: "ef068b1d", 6: "80b680d4", 7: "2cf15cd1"}
 ARCHIVER = "invoke-kv-archive.service"
 BACKUP_CONF = "/etc/invoke-kv/backup.conf"
 NODE_CONF = "/etc/invoke-kv/invoke-kvd.conf"

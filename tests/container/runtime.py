@@ -20,7 +20,7 @@ from pathlib import Path
 from unittest import SkipTest
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "80b680d4"
+PREVIOUS_RELEASE = "2cf15cd1"
 NETWORK = "10.94.7"
 HOST = f"{NETWORK}.254"
 NETWORK_6 = "fd94:7:"
