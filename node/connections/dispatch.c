@@ -292,11 +292,12 @@ static size_t session_input_memory(const struct session *session) {
 }
 
 /* A short header can make the parser allocate a buffer, and one read can feed thousands of lanes,
- * so the memory cannot wait until the transport frees the session. */
+ * so the memory cannot wait until the transport frees the session. A multiplexed connection keeps
+ * its buffer, which may hold the frames that are being handled. */
 static void session_refuse_input(struct session *session, enum client_limit client_limit,
                                  const struct error *error) {
     session_close_at_limit(session, client_limit, error);
-    if (!session->pending.exists) {
+    if (!session->pending.exists && session->multiplexing == NULL) {
         resp_parser_discard(session->input.parser);
         session_memory_set_input(session, session_input_memory(session));
     }
