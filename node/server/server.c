@@ -29,6 +29,8 @@ enum {
     STOP_GRACE_MS = 1000     /* how long it waits for replies to be sent */
 };
 
+/* A full queue drops messages. LINK_QUEUE_BYTES must therefore stay well above ROUTER_REPLY_QUEUE
+ * and GROUP_QUEUE_BYTES, at which the senders pause, also on a node with little memory. */
 enum { LINK_QUEUE_BYTES = 32 << 20, LINK_RECONNECT_MIN_MS = 20, LINK_RECONNECT_MAX_MS = 1000 };
 
 /* --- opening ---------------------------------------------------------------------------------- */
@@ -179,14 +181,6 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
     return ERROR_NONE;
 }
 
-/* A peer has one such queue for each kind of traffic. */
-static uint64_t link_queue_bytes(const struct config *config) {
-    enum { MEMORY_DIVISOR = 32, LINK_QUEUE_BYTES_MIN = 8 << 20 };
-    uint64_t bytes = config_usable_memory(config) / MEMORY_DIVISOR;
-    bytes = bytes > LINK_QUEUE_BYTES_MIN ? bytes : LINK_QUEUE_BYTES_MIN;
-    return bytes < THRESHOLD(LINK_QUEUE_BYTES) ? bytes : THRESHOLD(LINK_QUEUE_BYTES);
-}
-
 static enum error_code open_peers(struct server *server, struct error *error) {
     const struct config *config = server->local.config;
     struct peer_address nodes[LIMIT_NODES];
@@ -195,7 +189,7 @@ static enum error_code open_peers(struct server *server, struct error *error) {
                                     .identity = local_handshake(&server->local),
                                     .boot = server->local.identity.boot,
                                     .nodes = nodes,
-                                    .queue_bytes = link_queue_bytes(config),
+                                    .queue_bytes = THRESHOLD(LINK_QUEUE_BYTES),
                                     .reconnect_min_ms = LINK_RECONNECT_MIN_MS,
                                     .reconnect_max_ms = LINK_RECONNECT_MAX_MS,
                                     .tls = server->tls.peers,
