@@ -30,14 +30,15 @@ static int compare(const void *left, const void *right) {
     return (a->session->id < b->session->id) - (a->session->id > b->session->id);
 }
 
-/* The input buffer of a multiplexed connection is only scratch space. Closing such a connection for
- * a few frames would end the lanes of all its projects. */
+/* The input buffer of a multiplexed connection is only scratch space. Closing such a connection
+ * ends the lanes of all its projects, so a little output for each lane is ordinary. */
 static uint64_t reclaimable_bytes(const struct session *session) {
     if (session->dropped != NULL || session->access.role == ROLE_ADMIN) {
         return 0;
     }
     if (session->multiplexing != NULL) {
-        return session->reply_memory.charged;
+        uint64_t ordinary = (uint64_t)session->multiplexing->n_lanes * UNFINISHED_MIN;
+        return session->reply_memory.charged > ordinary ? session->reply_memory.charged : 0;
     }
     uint64_t bytes = session_unfinished_bytes(session);
     return bytes + (session->is_http && session->subscriptions != NULL ? HTTP_REQUEST_BYTES : 0);

@@ -901,6 +901,40 @@ TEST(only_the_largest_owner_is_refused_and_disconnected) {
     end();
 }
 
+static struct session *dial_backlogged_host(unsigned n_lanes) {
+    struct session *host = dial();
+    assert_string_equal(ask(host, "CLIENT MULTIPLEX 32768\r\n"), ":32768\r\n");
+    for (unsigned i = 0; i < n_lanes; i++) {
+        (void)session_new_lane(host, on_wake, NULL);
+    }
+    host->replies.unsent = 140 * KIB; /* The multiplexer writes this much ahead of the socket. */
+    session_count_replies(host);
+    return host;
+}
+
+TEST(a_connection_with_many_lanes_is_not_closed_for_its_usual_backlog) {
+    const uint64_t max = 512 * MIB;
+    for (unsigned n_lanes = 1; n_lanes <= 1000; n_lanes *= 1000) {
+        char project[32];
+        begin(false, 0, 0);
+        t.host.limits.max_replies = max / 4;
+        for (unsigned i = 0; i < 3000; i++) {
+            snprintf(project, sizeof project, "tenant-%u", i / 3);
+            (void)begin_upload(project, 40000);
+        }
+        struct session *host = dial_backlogged_host(n_lanes);
+        assert_true(memory_reclaim(&t.host, max, max));
+        assert_int_equal(host->closing, n_lanes == 1);
+        LIST_EACH_SAFE(struct session, session, &t.host.sessions, link) {
+            if (session->parent != NULL) {
+                session_free(session);
+            }
+        }
+        free_sessions();
+        end();
+    }
+}
+
 TEST(who_is_idle) {
     begin(true, 0, 0);
     struct session *session = dial();
