@@ -226,6 +226,6 @@ void apply_stage_commit(struct operation *op) {
         }
     }
     discard(op);
-    savepoint_note_replacement(op, replaced);
+    savepoint_note_replacement(op, replaced, lease.overdraws);
     announce(op, replaced);
 }

@@ -66,6 +66,7 @@ void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
     keyspace->savepoint = savepoint;
     savepoint->defers_quota = false;
     savepoint->requested_bytes = 0;
+    savepoint->replacement_bytes = 0;
     memset(savepoint->base_bytes, 0, sizeof savepoint->base_bytes);
     set_base(op, (1U << LIMIT_DATABASES) - 1);
     savepoint->state = catalog->state;
@@ -106,12 +107,22 @@ bool savepoint_admit_deferred(struct operation *op, uint64_t growth) {
     return quota_admit_temporarily(op, base_bytes, growth);
 }
 
-/* Below feature level 8, the replacement and the other writes are checked separately. */
-void savepoint_note_replacement(struct operation *op, unsigned replaced) {
-    const struct savepoint *savepoint = op->context->keyspace->savepoint;
-    if (savepoint != NULL && savepoint->defers_quota &&
-        op->context->catalog->state.level >= MACHINE_LEVEL_8) {
+/* The replacement's own check sees the earlier writes, which no quota has checked and which later
+ * writes can undo. It therefore counts toward the net growth, unless it may exceed the quota. Below
+ * feature level 8, the replacement and the other writes are checked separately. */
+void savepoint_note_replacement(struct operation *op, unsigned replaced, bool overdraws) {
+    struct savepoint *savepoint = op->context->keyspace->savepoint;
+    if (savepoint == NULL || !savepoint->defers_quota ||
+        op->context->catalog->state.level < MACHINE_LEVEL_8) {
+        return;
+    }
+    if (overdraws) {
         set_base(op, replaced);
+        return;
+    }
+    for (struct project *each = operation_owner(op); each != NULL; each = project_next_live(each)) {
+        savepoint->replacement_bytes +=
+            (replaced >> each->database & 1) != 0 ? each->used_bytes : 0;
     }
 }
 
@@ -130,12 +141,9 @@ void savepoint_check_quota(struct operation *op) {
         each->used_bytes -= added[each->database];
         growth += (int64_t)added[each->database];
     }
-    /* Growth that no command has requested, such as a delivery or a replacement, has its own check.
-     */
-    if (growth > (int64_t)savepoint->requested_bytes) {
-        growth = (int64_t)savepoint->requested_bytes;
-    }
-    (void)keyspace_admit(op, growth);
+    /* Growth that no command has requested, such as a delivery, has its own check. */
+    int64_t requested = (int64_t)(savepoint->requested_bytes + savepoint->replacement_bytes);
+    (void)keyspace_admit(op, growth < requested ? growth : requested);
     for (struct project *each = op->project->owner; each != NULL; each = project_next_live(each)) {
         each->used_bytes += added[each->database];
     }

@@ -14,6 +14,7 @@ struct savepoint {
     /* While this is set, commands add their growth to the sum instead of checking the quota. */
     bool defers_quota;
     uint64_t requested_bytes;
+    uint64_t replacement_bytes;           /* see savepoint_note_replacement() */
     uint64_t base_bytes[LIMIT_DATABASES]; /* the usage from which the net growth is measured */
 
     /* The remaining fields are private. */
@@ -32,8 +33,8 @@ struct savepoint {
 void savepoint_begin(struct operation *op, struct savepoint *savepoint);
 /* Refuses a command that would take a project too far beyond its quota during the deferral. */
 bool savepoint_admit_deferred(struct operation *op, uint64_t growth);
-/* Records that the databases whose bits are set were replaced, which has its own quota check. */
-void savepoint_note_replacement(struct operation *op, unsigned replaced);
+/* Records that the databases whose bits are set were replaced. */
+void savepoint_note_replacement(struct operation *op, unsigned replaced, bool overdraws);
 /* Ends the deferral, and refuses the request unless its net growth fits the quota. */
 void savepoint_check_quota(struct operation *op);
 void savepoint_commit(struct operation *op);

@@ -72,6 +72,28 @@ class AllOrNothingTest(ClusterTest):
         self.assertEqual(self.execute(commit, *later), ["OK", "OK", 1, 0, 0, 1, 2])
         self.assertEqual(self.execute(("DEL", "a"), ("SETRANGE", "b", 950000, "x")), [1, 950001])
 
+    @quick
+    def test_earlier_writes_do_not_make_room_for_a_replacement(self):
+        self.node.call("PROJECT", "SET-QUOTA", "shop", MIB)
+        self.execute(("SET", "other", bytes(950000)), ("MOVE", "other", 1))
+        self.client.call("STAGE", "BEGIN", 1)
+        self.execute(("STAGE", "USE", 1), ("SET", "a", bytes(950000)))
+        commit = "STAGE", "COMMIT", 1, "DB"
+        shrink, regrow = [("COPY", key, "other", "DB", 1, "REPLACE") for key in ("balance", "a")]
+        with self.subTest("the replacement discards the earlier write"):
+            self.assert_rolled_back("QUOTA", ("SET", "padding", bytes(960000)), commit)
+        with self.subTest("a later write takes the freed space again"):
+            self.assert_rolled_back("QUOTA", shrink, commit, regrow)
+        self.assertEqual(self.execute(shrink, commit), [1, "OK"])
+
+    @quick
+    def test_a_smaller_replacement_and_a_write_may_stay_above_the_quota(self):
+        self.client.call("SET", "old", bytes(3 * MIB))
+        self.node.call("PROJECT", "SET-QUOTA", "shop", MIB)
+        self.client.call("STAGE", "BEGIN", 1)
+        self.execute(("STAGE", "USE", 1), ("SET", "new", bytes(2 * MIB)))
+        self.assertEqual(self.execute(("STAGE", "COMMIT", 1), ("SET", "done", 1)), ["OK", "OK"])
+
     def test_the_reserve_of_consumers_cannot_be_exchanged_for_keys_without_bound(self):
         self.client.call("XGROUP", "CREATE", "x", "g", 0, "MKSTREAM")
         self.client.pipeline([("XADD", "x", n, "f", bytes(1000)) for n in range(1, 1001)])
