@@ -83,7 +83,7 @@ static bool may_use_memory(const struct operation_context *context, struct slice
     if (limit == 0 || own <= ALLOWED_MIN || context->catalog->state.level < MACHINE_LEVEL_8) {
         return true;
     }
-    uint64_t share = fair_share(limit, once->footprint);
+    uint64_t share = fair_share(limit, once->payers.use.footprint);
     if (own <= share || own <= limit / EQUAL_PART_DIVISOR / once->payers.by_name.count) {
         return true;
     }

@@ -286,7 +286,7 @@ class OwnerTest(Ledgers):
         node.call("SET", "k", "v", project="split")
         ask_for_split(node, "ISOLATE", "split")
         wait_for(lambda: shard_of(node, "split") == 1, "the split")
-        session = node.call("ONCE", "OPEN", project="split")
+        session = node.call("ONCE", "OPEN", "TTL", 3600 * 1000, project="split")
         write = "ONCE", session, 1, "INCR", "counter"
         self.assertEqual(node.call(*write, project="split"), 1)
         node.call("PROJECT", "DELETE", "split")

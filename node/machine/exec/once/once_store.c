@@ -178,8 +178,9 @@ uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
     return 0;
 }
 
-/* A client may use one session for several projects. The delay lets their next write or retry renew
- * it, and the purge then frees the others in bounded steps. */
+/* A client may use one session for several projects, whose retries rely on its TTL. Sessions with
+ * at most the default TTL, which include those of our clients, end soon enough by themselves. The
+ * delay lets a write or retry renew a longer one, and the purge frees the rest in bounded steps. */
 void once_release_payer(struct executor *executor, struct slice name, uint64_t now_ms) {
     enum { DELAY_MS = 10000 };
     const struct once_payer *payer = once_payers_find(&executor->once.payers, name);
@@ -187,7 +188,8 @@ void once_release_payer(struct executor *executor, struct slice name, uint64_t n
         return;
     }
     LIST_EACH(struct once_session, session, &payer->sessions, payer_link) {
-        if (session->expires_at_ms > now_ms + DELAY_MS) {
+        if (session->ttl_ms > LIMIT_ONCE_TTL_DEFAULT_MS &&
+            session->expires_at_ms > now_ms + DELAY_MS) {
             once_update_session(&executor->once, session, now_ms + DELAY_MS, session->low);
         }
     }

@@ -9,7 +9,7 @@ bool once_is_closed(const struct once_session *session);
 /* Removes a bounded number of sessions that have expired at `now_ms`. Returns the expiry time of
  * the first expired session that remains, or 0. */
 uint64_t once_purge(struct executor *executor, uint64_t now_ms);
-/* Makes the sessions of a deleted project expire soon. Requires feature level 8. */
+/* Makes the long sessions of a deleted project expire soon. Requires feature level 8. */
 void once_release_payer(struct executor *executor, struct slice name, uint64_t now_ms);
 /* Returns the ID's stamp while other shards may adopt the session, otherwise zero. */
 struct once_stamp once_unexpired_stamp(const struct executor *executor, const uint8_t *id,

@@ -290,6 +290,15 @@ TEST_WITH(a_shard_that_was_filled_at_level_7_admits_other_projects, setup, teard
     assert_int_equal(fill_session("greedy", 45), 1000);
 }
 
+TEST_WITH(sessions_without_a_payer_take_no_memory_from_the_shares, setup, teardown) {
+    assert_int_equal(open_many("old", COMMAND_TOKEN_OPEN, 100, LIMIT_ONCE_SESSIONS_LEVEL_1),
+                     LIMIT_ONCE_SESSIONS_LEVEL_1);
+    raise_to(MACHINE_LEVEL_8);
+    for (unsigned i = 0; i < 15; i++) {
+        assert_int_equal(fill_session("p", i), 0);
+    }
+}
+
 static void delete_greedy_project(unsigned level) {
     raise_to(level);
     assert_int_equal(fill_session("greedy", 1), 0);
@@ -310,6 +319,19 @@ TEST_WITH(deleting_a_project_ends_the_sessions_that_nobody_else_uses, setup, tea
     delete_greedy_project(MACHINE_LEVEL_8);
     assert_int_equal(machine_state(f.machine).sessions, 2);
     expect_error(incr(1, 1, 0), ERROR_NOSESSION);
+}
+
+TEST_WITH(a_retry_in_a_default_session_survives_the_deletion_of_its_payer, setup, teardown) {
+    raise_to(MACHINE_LEVEL_8);
+    begin();
+    add_open_by("gone", COMMAND_TOKEN_OPEN, 1, LIMIT_ONCE_TTL_DEFAULT_MS);
+    add_incr(&f.batch, 1, 1, 0, "n");
+    batch_add(&f.batch,
+              &(struct command){.kind = COMMAND_PROJECT_DELETE, .project = slice_of("gone")}, NULL,
+              0);
+    fixture_apply(&f);
+    tick(now_ms + LIMIT_ONCE_TTL_DEFAULT_MS / 2);
+    expect_number(1, 1, 0, 1);
 }
 
 TEST_WITH(level_7_keeps_the_sessions_of_a_deleted_project, setup, teardown) {
