@@ -2,7 +2,7 @@
  * order like its own.
  *
  * If one read is resent, all unanswered ones are. A different replica must first reach the highest
- * index that any reply has shown. node/sessions/read_order.c handles replies that overtake a lost
+ * index that any reply has shown. The session handles replies that overtake a lost
  * one. */
 #include "node/router/router_internal.h"
 #include "node/router/router_local_internal.h"

@@ -93,7 +93,7 @@ bool session_has_to_send_again(const struct session *session) {
 
 void session_send_again(struct session *session) {
     if (session->ops.order.has_turn) {
-        read_order_continue(session);
+        session_continue_held_reads(session);
     }
     if (session->ops.again != NULL) {
         struct reply_slot *slot = session->ops.again;

@@ -644,11 +644,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    bool is_kept = is_awaited &&\n"),
     "far-read-overtakes": (
         "a read finishes while the one before it may be sent again",
-        "scenario/session_read_is_not_overtaken", "node/sessions/read_order.c",
-        "    if (is_first && !is_outdated(slot)) {\n", "    if (!is_outdated(slot)) {\n"),
+        "scenario/session_read_is_not_overtaken", "node/sessions/replies/read_order.c",
+        "    if (is_first && !read_order_is", "    if (!read_order_is"),
     "outdated-read-is-kept": (
         "a pipelined read keeps a result that is older than that of the read before it",
-        "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/read_order.c",
+        "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/replies/read_order.c",
         "slot->op.run.seen_index < least->index", "slot->op.run.seen_index == 0"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",

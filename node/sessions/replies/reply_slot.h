@@ -78,6 +78,10 @@ static inline bool slot_is_ordered(const struct reply_slot *slot) {
     return slot->order.link.next != NULL;
 }
 
+static inline bool op_is_read_only_script(const struct op *op) {
+    return command_is(buffer_slice(&op->command), COMMAND_EVAL_RO);
+}
+
 static inline unsigned op_runs_script(const struct op *op) {
     return op->is_write && command_runs_script(buffer_slice(&op->command));
 }
@@ -105,11 +109,6 @@ void slot_count(struct reply_slot *slot);
 /* Moves the finished replies at the head of the queue to the output. */
 void session_flush_slots(struct session *session);
 
-/* results.c */
-void slot_count_request(struct reply_slot *slot, unsigned result, uint64_t took_us,
-                        struct lookups lookups);
-void slot_finish(struct reply_slot *slot, struct result *result);
-
 /* read_order.c */
 void read_order_add(struct reply_slot *slot);
 /* Takes the result and returns true if the read must not finish yet. */
@@ -120,8 +119,15 @@ void read_order_remove(struct reply_slot *slot);
 struct result read_order_take_result(struct reply_slot *slot);
 /* Prepares any read for another slot_route(). */
 void read_order_prepare_repeat(struct reply_slot *slot);
-/* Finishes or repeats the held reads whose turn has come. */
-void read_order_continue(struct session *session);
+/* Returns the nearest unfinished read with the same hash slot, or NULL. */
+struct reply_slot *read_order_neighbor(const struct reply_slot *slot, bool is_later);
+/* Whether an earlier read of the project has seen a newer state than this one. */
+bool read_order_is_outdated(const struct reply_slot *slot);
+
+/* results.c */
+void slot_count_request(struct reply_slot *slot, unsigned result, uint64_t took_us,
+                        struct lookups lookups);
+void slot_finish(struct reply_slot *slot, struct result *result);
 
 /* submit.c */
 /* Makes the operation see everything that its session has seen, and hands it to the node. */
@@ -136,3 +142,6 @@ void session_resume_write(struct session *session);
 /* Charges the slot's operation to its session and project. */
 void slot_charge(struct reply_slot *slot);
 void slot_admit(struct reply_slot *slot, bool has_values);
+
+/* held_reads.c */
+void session_continue_held_reads(struct session *session);
