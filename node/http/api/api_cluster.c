@@ -404,6 +404,10 @@ static const struct api_field certificate_fields[] = {
     {.name = NULL}};
 static const struct api_field metric_fields[] = {
     API_FIELD("", NUMBER, NULL, .may_be_negative = true), {.name = NULL}};
+static const struct api_field memory_kind_fields[] = {
+    API_ALWAYS("kind", API_TEXT), API_ALWAYS("bytes", API_NUMBER), {.name = NULL}};
+static const struct api_field memory_holder_fields[] = {
+    API_ALWAYS("project", API_TEXT), API_ALWAYS("bytes", API_NUMBER), {.name = NULL}};
 static const struct api_field node_fields[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_required = true),
@@ -423,6 +427,9 @@ static const struct api_field node_fields[] = {
               .may_be_null = true),
     API_FIELD("unserved_per_second", DECIMAL, "requests that failed because of the cluster",
               .is_required = true, .may_be_null = true),
+    API_FIELD("memory_kinds", LIST, "the node's memory by kind", .members = memory_kind_fields),
+    API_FIELD("memory_holders", LIST, "the projects that hold the most memory",
+              .members = memory_holder_fields),
     API_FIELD("certificates", LIST, NULL, .members = certificate_fields, .is_required = true),
     API_FIELD("leads", NUMBERS, "the shards that the node leads", .is_required = true),
     API_FIELD("figures", OBJECT, "the node's metrics, if the request sets `figures`",

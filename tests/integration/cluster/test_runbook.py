@@ -11,12 +11,15 @@ from pathlib import Path
 from harness import runbook
 from harness.case import big, quick
 from harness.cli import NO, REFUSED
+from harness.cluster import Options
 from harness.disk import DiskFaults, SmallDisk, newest_records, overwrite
 from harness.fixtures.archive import Archiver
 from harness.fixtures.certificates import make_certificate
 from harness.fixtures.placement import PROJECTS, SHARDS, Placed, fill
 from harness.fixtures.releases import INVALID, LEVEL_5_RELEASE, build_release
+from harness.lanes import Multiplexed
 from harness.remedies import expect_remedy
+from harness.resp import encode
 from harness.wait import require, wait_for
 
 
@@ -246,6 +249,25 @@ class Procedures:
         self.inline(1, "kv cluster add ID", ID=4)
         self.settle(cluster)
         cluster[3].start()
+        self.finish()
+
+    @big
+    def test_a_node_is_short_of_memory(self):
+        if Options.sanitizer():
+            self.skipTest("sanitizers change the memory of a process")
+        cluster = self.begin(self.prepare(max_memory="128MiB", shard_cache="2MiB"))
+        hog = self.enterContext(Multiplexed(cluster[1].port))
+        for _ in range(200):
+            if cluster[1].info()["memory_pressure"] != "0":
+                break
+            for lane in [hog.lane("hog") for _ in range(150)]:
+                # The node does not close lanes that hold so little.
+                lane.send_raw(encode("MULTI") + encode("ECHO", bytes(900)))
+            self.assertEqual(lane.read(), "OK")
+        expect_remedy(self, cluster, "memory_short")
+        self.wait_shown("is 'hog'")
+        self.assertEqual(cluster[1].call("SET", "k", "v", project="quiet"), "OK")
+        hog.close()
         self.finish()
 
     @big

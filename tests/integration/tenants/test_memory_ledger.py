@@ -19,9 +19,7 @@ from harness.cluster import Options
 from harness.fixtures.metrics import page
 from harness.fixtures.rest import OK, Rest
 from harness.fixtures.splits import ask_for_split, shard_of
-from harness.lanes import Multiplexed
-from harness.remedies import expect_remedy
-from harness.resp import ReplyError, encode
+from harness.resp import ReplyError
 from harness.server import end_with_parent
 from harness.wait import require, wait_for
 
@@ -249,23 +247,6 @@ class OwnerTest(Ledgers):
         self.assertEqual(max(node["memory_kinds"], key=lambda each: each["bytes"])["kind"], "input")
         with self.node.client(credentials=self.quiet) as client:
             self.assertNotIn(b"loud", client.call("INFO", "everything"))
-
-    def test_a_node_is_not_healthy_until_the_holder_disconnects(self):
-        if Options.sanitizer():
-            self.skipTest("sanitizers change the memory of a process")
-        cluster = self.start_cluster(1, shards=1, max_memory="128MiB", shard_cache="2MiB")
-        hog = self.enterContext(Multiplexed(cluster[1].port))
-        for _ in range(200):
-            if cluster[1].info()["memory_pressure"] != "0":
-                break
-            for lane in [hog.lane("hog") for _ in range(150)]:
-                # The node does not close lanes that hold so little.
-                lane.send_raw(encode("MULTI") + encode("ECHO", bytes(900)))
-            self.assertEqual(lane.read(), "OK")
-        expect_remedy(self, cluster, "memory_short")
-        wait_for(lambda: "is 'hog'" in invoke_kv(cluster.nodes, "cluster", "status")[1], "its name")
-        self.assertEqual(cluster[1].call("SET", "k", "v", project="quiet"), "OK")
-        hog.close()
 
     def test_a_transaction_cannot_build_far_beyond_its_quota(self):
         self.start(1)
