@@ -12,7 +12,8 @@ enum {
     MACHINE_LEVEL_5 = 5,
     MACHINE_LEVEL_6 = 6,
     MACHINE_LEVEL_7 = 7,
-    MACHINE_LEVEL_MAX = MACHINE_LEVEL_7
+    MACHINE_LEVEL_8 = 8,
+    MACHINE_LEVEL_MAX = MACHINE_LEVEL_8
 };
 enum { MACHINE_PURGE_STEP = 4096 };
 /* machine_read() stops once its results reach this size. The last result may exceed it. */

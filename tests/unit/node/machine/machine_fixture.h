@@ -227,14 +227,18 @@ static inline void fixture_apply(struct fixture *fixture) {
     }
 }
 
-/* Adds the commands that raise the feature level from 1 to the newest. */
-static inline void fixture_add_levels(struct buffer *batch) {
-    for (uint64_t level = 2; level <= MACHINE_LEVEL_MAX; level++) {
+/* Adds the commands that raise the feature level from 1 to `last`. */
+static inline void fixture_add_levels_to(struct buffer *batch, unsigned last) {
+    for (uint64_t level = 2; level <= last; level++) {
         uint8_t bytes[sizeof level];
         struct slice arg = slice_make(bytes, sizeof bytes);
         bytes_put_u64(bytes, level);
         batch_add(batch, &(struct command){.kind = COMMAND_RAISE_LEVEL}, &arg, 1);
     }
+}
+
+static inline void fixture_add_levels(struct buffer *batch) {
+    fixture_add_levels_to(batch, MACHINE_LEVEL_MAX);
 }
 
 static inline void fixture_recount(struct fixture *fixture) {

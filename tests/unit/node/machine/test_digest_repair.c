@@ -19,7 +19,7 @@ static struct project *fill(bool has_level_7) {
     fixture_make(&f);
     batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
     if (has_level_7) {
-        fixture_add_levels(&f.batch);
+        fixture_add_levels_to(&f.batch, MACHINE_LEVEL_7);
     }
     set("cleared", "a");
     set("wrong", "a");

@@ -236,7 +236,8 @@ void properties_check(struct prng *prng) {
         retries_make_progress, purges_do_not_affect_writes, due_queues_are_listed,
         only_delivered_pops_take_effect};
     for (size_t i = 0; i < sizeof histories / sizeof histories[0]; i++) {
-        replicas_open(prng_next(prng), MACHINE_LEVEL_MAX);
+        unsigned level = MACHINE_LEVEL_MAX - (unsigned)prng_below(prng, 2);
+        replicas_open(prng_next(prng), level);
         create_project("p", GIB);
         histories[i](prng);
         result_free(&latest);

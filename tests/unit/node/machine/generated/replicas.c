@@ -223,8 +223,9 @@ static void disturb_twin(void) {
     } else if (choice == 16) {
         install_snapshot();
         key_history_compare(twin.machine);
-    } else if (choice < 19 && replicas_state().level == MACHINE_LEVEL_7) {
-        (choice == 17 ? repair_wrong_digest : return_receipts_in_a_copy)();
+    } else if (choice < 19 && replicas_state().level >= MACHINE_LEVEL_7) {
+        bool repairs = choice == 17 && replicas_state().level == MACHINE_LEVEL_7;
+        (repairs ? repair_wrong_digest : return_receipts_in_a_copy)();
         key_history_compare(twin.machine);
     }
 }
