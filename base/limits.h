@@ -87,7 +87,8 @@ enum {
  * includes its overhead. Limits are checked before each write, so one result can exceed them. */
 #define LIMIT_ONCE_SESSIONS 65536         /* divided among projects; see base/fair_share.h */
 #define LIMIT_ONCE_SESSIONS_LEVEL_1 16384 /* feature level 1 has no fair shares */
-#define LIMIT_ONCE_WINDOW 65536 /* counted from the lowest unacknowledged sequence number */
+#define LIMIT_ONCE_WINDOW 65536    /* counted from the lowest unacknowledged sequence number */
+#define LIMIT_ONCE_PREDECESSORS 64 /* sequence numbers in one AFTER */
 #define LIMIT_ONCE_SESSION_BYTES (4 * MIB)
 #define LIMIT_ONCE_SHARD_BYTES (256 * MIB)   /* memory of all projects; includes disk at level 1 */
 #define LIMIT_ONCE_PROJECT_BYTES (256 * MIB) /* disk space per project */

@@ -168,7 +168,8 @@ static enum read_level read_level(const struct session *session) {
 }
 
 static bool once_accepts(struct call *call, enum command_kind kind) {
-    if (command_may_nest(COMMAND_ONCE, kind)) {
+    if (command_may_nest(COMMAND_ONCE, kind) ||
+        (call->once->order.size > 0 && command_may_be_ordered_read(kind))) {
         return true;
     }
     return REJECT(call, "ONCE is for commands that write keys; '%s' does not", call->verb->name);
@@ -185,7 +186,7 @@ void call_submit(struct call *call, const struct command *command, const struct 
         call_queue(call, &complete, args, n_args);
         return;
     }
-    bool is_write = rule->is_write;
+    bool is_write = rule->is_write || call->once != NULL;
     if (call_redirect(call, (is_write || call->session->consistency.level == READ_LINEARIZABLE) &&
                                 (call->verb->flags & VERB_NO_KEYSPACE) == 0)) {
         return;
@@ -204,6 +205,8 @@ void call_submit_blocking(struct call *call, const struct command *command,
     enum command_kind logged = blocking->with_receipt != 0 ? blocking->with_receipt : command->kind;
     if (call->queueing != NULL || call->session->host->waiters == NULL) {
         call_submit(call, command, args, n_args);
+    } else if (call->once != NULL && call->once->order.size > 0) {
+        call_error(call, ERROR_GENERIC, "AFTER cannot be used with a command that blocks");
     } else if (blocking->n_keys > BLOCKING_KEYS_MAX) {
         call_error(call, ERROR_TOOBIG, "%u keys exceed the limit of %d for a blocking command",
                    blocking->n_keys, BLOCKING_KEYS_MAX);

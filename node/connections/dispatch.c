@@ -9,6 +9,7 @@
 #include "node/sessions/context.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/observe/sent_command.h"
 #include "node/sessions/observe/taps.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/replies/reply_memory.h"
@@ -226,7 +227,7 @@ static bool once_runs_script(const struct session *session) {
     if (session->transaction.is_open) {
         return session->transaction.has_script;
     }
-    unsigned at = once->argc > 3 && slice_equal_nocase(once->argv[3], "DONE") ? 5 : 3;
+    unsigned at = sent_command_once_position(once->argc, once->argv);
     return at < once->argc && (slice_equal_nocase(once->argv[at], "EVAL") ||
                                slice_equal_nocase(once->argv[at], "EVALSHA"));
 }

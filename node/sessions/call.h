@@ -116,6 +116,9 @@ struct once_prefix {
     uint8_t id[COMMAND_SESSION_SIZE];
     uint64_t sequence;
     uint64_t low; /* 0 if the client omitted it */
+    /* With AFTER, this holds `low` and the predecessors as they are logged. Otherwise it is empty.
+     */
+    struct slice order;
 };
 
 /* Returns a copy of the command with the session's project and token. */

@@ -11,7 +11,8 @@ static void encode_in_once(struct buffer *out, const struct once_prefix *prefix,
                            size_t to_follow) {
     const struct slice outer_args[] = {slice_make(prefix->id, sizeof prefix->id),
                                        SLICE_U64(prefix->sequence),
-                                       SLICE_U64(prefix->low),
+                                       prefix->order.size > 0 ? prefix->order
+                                                              : SLICE_U64(prefix->low),
                                        {0}};
     struct command outer = *command;
     outer.kind = COMMAND_ONCE;
@@ -72,7 +73,9 @@ void call_encode(struct call *call, struct op *op, const struct command *command
         return;
     }
     size_t size = CALL_HEADER_SIZE + command->project.size;
-    size *= call->once != NULL ? 3 : 1; /* ONCE adds its own header and arguments. */
+    if (call->once != NULL) { /* ONCE adds its own header and arguments. */
+        size = 3 * size + call->once->order.size;
+    }
     for (unsigned i = 0; i < submission->n_args; i++) {
         size += sizeof(uint32_t) + submission->args[i].size;
     }

@@ -130,7 +130,8 @@ void session_rerun(struct session *session) {
 
 static bool returns_values(const struct submission *submission) {
     if (!submission->is_exec && submission->command->kind != COMMAND_ATOMIC) {
-        return command_returns_value(submission->command);
+        return !command_is_write(submission->command->kind) ||
+               command_returns_value(submission->command);
     }
     /* The arguments that do not decode are watched keys and their versions. */
     for (unsigned i = 0; i < submission->n_args; i++) {
@@ -221,8 +222,9 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot_note_command(slot, call);
     slot_count(slot);
     struct command complete = call_with_project_and_token(session, submission->command);
-    slot->op.is_write = command_is_write(complete.kind);
-    slot_attach_meter(slot, slot->op.is_write);
+    /* A read in ONCE goes through the log, but the project's usage counts it as a read. */
+    slot->op.is_write = command_is_write(complete.kind) || call->once != NULL;
+    slot_attach_meter(slot, command_is_write(complete.kind));
     call_encode(call, &slot->op, &complete, submission);
     slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
     slot->op.after_writes = !slot->op.is_write && session->ops.writes > 0;

@@ -1,6 +1,7 @@
 #include "protocol/commands/table.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/number.h"
 
@@ -109,6 +110,13 @@ bool verb_has_keys(const struct verb *verb) {
 
 bool verb_may_be_queued(const struct verb *verb) {
     return verb_has_keys(verb) || (verb->flags & (VERB_QUEUED | VERB_SCRIPT)) != 0;
+}
+
+/* ELEMENTS returns a version, but does not end its log entry. */
+bool verb_is_keyed_read(const struct verb *verb) {
+    const unsigned kinds = VERB_READONLY | VERB_WRITE | VERB_CONTROL | VERB_BLOCKS;
+    return (verb->flags & kinds) == VERB_READONLY && verb_has_keys(verb) &&
+           verb->operation != COMMAND_ELEMENTS && strchr(verb->name, '|') == NULL;
 }
 
 bool verb_keys_begin(struct verb_keys *keys, const struct verb *verb, unsigned argc,

@@ -98,6 +98,8 @@ bool verb_accepts_argc(const struct verb *verb, unsigned argc);
 /* Returns whether the command itself operates on named keys. A script only declares its keys. */
 bool verb_has_keys(const struct verb *verb);
 bool verb_may_be_queued(const struct verb *verb);
+/* Returns whether the command reads named keys in one step, so that ONCE ... AFTER can run it. */
+bool verb_is_keyed_read(const struct verb *verb);
 
 /* An iterator over a command's keys: first those at fixed positions, then the counted ones. */
 struct verb_keys {

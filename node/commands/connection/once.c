@@ -3,6 +3,8 @@
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
+#include "node/machine/codec/state.h"
+#include "node/sessions/observe/sent_command.h"
 
 static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMAND_SESSION_SIZE]) {
     return hex_decode(text, id, COMMAND_SESSION_SIZE) ||
@@ -61,8 +63,42 @@ void once_submit_close(struct call *call) {
     }
 }
 
-bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first) {
-    *first = 3;
+void once_confirm_order(struct call *call) {
+    if (call->argc != 2) {
+        args_wrong_count(call);
+    } else if (call_check_level(call, MACHINE_LEVEL_8)) {
+        call_ok(call);
+    }
+}
+
+/* Parses numbers that are separated by commas. Each must be lower than the command's own, so that
+ * two commands cannot wait for each other. */
+static bool parse_predecessors(struct call *call, struct slice text, struct once_prefix *prefix,
+                               struct once_order *order) {
+    size_t size = sizeof(uint64_t);
+    bytes_put_u64(order->bytes, prefix->low);
+    for (size_t start = 0, end = 0; end <= text.size; end++) {
+        uint64_t sequence;
+        if (end < text.size && text.data[end] != ',') {
+            continue;
+        }
+        if (size == sizeof order->bytes || end == start ||
+            !number_parse_range(slice_make(text.data + start, end - start), 0, prefix->sequence - 1,
+                                &sequence)) {
+            return REJECT(call, "AFTER takes 1 to %d lower sequence numbers, separated by commas",
+                          LIMIT_ONCE_PREDECESSORS);
+        }
+        bytes_put_u64(order->bytes + size, sequence);
+        size += sizeof(uint64_t);
+        start = end + 1;
+    }
+    prefix->order = slice_make(order->bytes, size);
+    return call_check_level(call, MACHINE_LEVEL_8);
+}
+
+bool once_parse_prefix(struct call *call, struct once_prefix *prefix, struct once_order *order,
+                       unsigned *first) {
+    *first = sent_command_once_position(call->argc, call->argv);
     if (call->argc < 4) {
         return args_wrong_count(call);
     }
@@ -70,12 +106,13 @@ bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *
         !parse_number(call, call->argv[2], INT64_MAX, &prefix->sequence)) {
         return false;
     }
-    if (!slice_equal_nocase(call->argv[3], "DONE")) {
-        return true;
-    }
-    *first = 5;
-    if (call->argc < 6) {
+    if (call->argc <= *first) {
         return args_wrong_count(call);
     }
-    return parse_number(call, call->argv[4], prefix->sequence, &prefix->low);
+    bool has_done = slice_equal_nocase(call->argv[3], "DONE");
+    if (has_done && !parse_number(call, call->argv[4], prefix->sequence, &prefix->low)) {
+        return false;
+    }
+    return *first == (has_done ? 5 : 3) ||
+           parse_predecessors(call, call->argv[*first - 1], prefix, order);
 }

@@ -259,14 +259,21 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
 /* ---- ONCE ---- */
 
 /* EXEC itself refuses a transaction that does not write. */
-static bool is_allowed_in_once(const struct verb *verb) {
-    return is_exec(verb) || ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb));
+static bool is_allowed_in_once(const struct verb *verb, const struct once_prefix *prefix) {
+    return is_exec(verb) || ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb)) ||
+           (prefix->order.size > 0 && verb_is_keyed_read(verb));
 }
 
 static void run_idempotent(struct call *call) {
     struct once_prefix prefix = {.low = 0};
     unsigned first;
-    if (!once_parse_prefix(call, &prefix, &first)) {
+    struct once_order order;
+    if (!once_parse_prefix(call, &prefix, &order, &first)) {
+        /* A client that has pipelined an ordered EXEC does not expect to remain in MULTI. */
+        if (prefix.order.size > 0 && call->session->transaction.is_open &&
+            !session_command_waits(call->session)) {
+            transaction_end(&call->session->transaction);
+        }
         return;
     }
     const struct verb *verb = verb_find(call->argv[first]);
@@ -274,7 +281,7 @@ static void run_idempotent(struct call *call) {
         call_error(call, ERROR_GENERIC, "inside MULTI, ONCE can only be used with EXEC");
         return;
     }
-    if (verb != NULL && !is_allowed_in_once(verb)) {
+    if (verb != NULL && !is_allowed_in_once(verb, &prefix)) {
         call_error(call, ERROR_GENERIC, "ONCE is for commands that write keys; '%s' does not",
                    verb->name);
         return;
@@ -294,10 +301,12 @@ void verb_once(struct call *call) {
         once_submit_open(call);
     } else if (!queues && slice_equal_nocase(call->argv[1], "CLOSE")) {
         once_submit_close(call);
+    } else if (!queues && slice_equal_nocase(call->argv[1], "ORDERED")) {
+        once_confirm_order(call);
     } else {
         run_idempotent(call);
     }
-    if (queues && transaction->is_open) {
+    if (queues && transaction->is_open && !session_command_waits(call->session)) {
         transaction_mark_failed(transaction); /* The wrapped command was not EXEC. */
     }
 }

@@ -17,7 +17,7 @@ struct decoder {
     unsigned argc;
     unsigned total;
     const struct verb *verb;
-    bool has_done; /* the current ONCE command has that option */
+    unsigned wrapped_at; /* the position of the command within the current ONCE */
 };
 
 static bool invalid(struct decoder *decoder, const char *text) {
@@ -25,13 +25,16 @@ static bool invalid(struct decoder *decoder, const char *text) {
     return false;
 }
 
-/* ONCE has its command at position 3, or at position 5 after DONE. */
+/* ONCE has its command at position 3, unless the options DONE and AFTER precede it. */
 static void note_blocking(struct decoder *decoder, struct slice argument) {
     const struct verb *verb = decoder->verb;
     if (verb != NULL && verb->operation == COMMAND_ONCE) {
-        decoder->has_done =
-            decoder->argc == 3 ? slice_equal_nocase(argument, "DONE") : decoder->has_done;
-        verb = decoder->argc == (decoder->has_done ? 5 : 3) ? verb_find(argument) : NULL;
+        decoder->wrapped_at = decoder->argc <= 3 ? 3 : decoder->wrapped_at;
+        if (decoder->argc == decoder->wrapped_at &&
+            (slice_equal_nocase(argument, "DONE") || slice_equal_nocase(argument, "AFTER"))) {
+            decoder->wrapped_at += 2;
+        }
+        verb = decoder->argc == decoder->wrapped_at ? verb_find(argument) : NULL;
     }
     decoder->commands->may_block |= verb != NULL && (verb->flags & VERB_BLOCKS) != 0 &&
                                     decoder->commands->kind != REST_TRANSACTION;

@@ -10,6 +10,7 @@ enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
 enum { BATCH_VERSION_MASK = 15, BATCH_SHARE_SHIFT = 4 };
 enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, REQUEST_ID_SIZE = 4 + 8 + 8 };
 enum { BATCH_BUDGET_AT = BATCH_COUNT_AT - 1 };
+enum { PREDECESSORS_LEVEL = 8 }; /* the feature level of ONCE ... AFTER */
 #define BATCH_QUOTA_MASK (UINT64_MAX >> 8)
 
 static_assert(COMMAND_FRAME_SIZE == 4 + REQUEST_ID_SIZE, "a frame is its size and its request ID");
@@ -85,6 +86,12 @@ static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) 
     return n_args - 1;
 }
 
+static bool may_hold(const struct command *outer, enum command_kind kind) {
+    return command_may_nest(outer->kind, kind) ||
+           (outer->kind == COMMAND_ONCE && command_once_predecessors(outer).size > 0 &&
+            command_may_be_ordered_read(kind));
+}
+
 static void add_nested_rules(const struct command *command, struct command_rule *sum);
 
 /* Adds the traits and level of an encoded operation, and of those nested in it, to `sum`. The bytes
@@ -107,6 +114,10 @@ static void add_rules(struct slice bytes, struct command_rule *sum) {
 
 static void add_nested_rules(const struct command *command, struct command_rule *sum) {
     const struct command_rule *rule = &command_rules[command->kind];
+    if (command->kind == COMMAND_ONCE && command_once_predecessors(command).size > 0 &&
+        sum->level < PREDECESSORS_LEVEL) {
+        sum->level = PREDECESSORS_LEVEL;
+    }
     struct reader args = reader_make(command->args);
     uint32_t n_args = skip_reply(&args, command->kind, command->n_args), n_watched = 0;
     bool watches =
@@ -114,7 +125,7 @@ static void add_nested_rules(const struct command *command, struct command_rule 
     for (uint32_t i = watches; i < n_args && !args.failed; i++) {
         struct slice arg = reader_bytes(&args);
         bool is_nested = watches ? i > 2 * n_watched : command_arg_letter(rule, i) == 'c';
-        if (is_nested && arg.size > 0 && command_may_nest(rule->kind, arg.data[0])) {
+        if (is_nested && arg.size > 0 && may_hold(command, arg.data[0])) {
             add_rules(arg, sum);
         }
     }
@@ -162,9 +173,29 @@ struct slice command_project(struct slice bytes) {
     return project_owner(command.project);
 }
 
+enum {
+    ONCE_DONE_AT = 3 * sizeof(uint32_t) + COMMAND_SESSION_SIZE + sizeof(uint64_t),
+    ONCE_PREDECESSORS_AT = ONCE_DONE_AT + sizeof(uint64_t)
+};
+
+struct slice command_once_predecessors(const struct command *once) {
+    if (once->args.size < ONCE_PREDECESSORS_AT) {
+        return (struct slice){0};
+    }
+    size_t size = bytes_get_u32(once->args.data + ONCE_DONE_AT - sizeof(uint32_t));
+    return size > sizeof(uint64_t) && size <= once->args.size - ONCE_DONE_AT
+               ? slice_make(once->args.data + ONCE_PREDECESSORS_AT, size - sizeof(uint64_t))
+               : (struct slice){0};
+}
+
 struct slice command_unwrap_once(const struct command *once) {
-    enum { ONCE_PREFIX_SIZE = 4 * sizeof(uint32_t) + COMMAND_SESSION_SIZE + 2 * sizeof(uint64_t) };
-    return slice_make(once->args.data + ONCE_PREFIX_SIZE, once->args.size - ONCE_PREFIX_SIZE);
+    size_t size = ONCE_PREDECESSORS_AT + command_once_predecessors(once).size + sizeof(uint32_t);
+    return slice_make(once->args.data + size, once->args.size - size);
+}
+
+bool command_may_be_ordered_read(enum command_kind kind) {
+    return command_may_nest(COMMAND_READ_TRANSACTION, kind) &&
+           !command_has_trait(kind, TRAIT_WALKS | TRAIT_SEEKS);
 }
 
 bool command_may_join_script(enum command_kind kind) {
@@ -408,7 +439,7 @@ enum error_code command_decode_nested(const struct command *outer, struct slice 
                                       struct command *nested, struct error *error) {
     /* Checking the kind before decoding bounds the nesting depth. */
     unsigned kind = bytes.size > 0 ? bytes.data[0] : 0;
-    if (!command_may_nest(outer->kind, (enum command_kind)kind)) {
+    if (!may_hold(outer, (enum command_kind)kind)) {
         return error_set(error, ERROR_INVALID,
                          "malformed command: type %u cannot be nested in type %u", kind,
                          (unsigned)outer->kind);
@@ -495,6 +526,12 @@ static enum error_code check_nested(struct command *outer, struct slice bytes,
     return code;
 }
 
+/* Whether the third argument of ONCE is a valid list of numbers, instead of a single one. */
+static bool has_predecessors(struct slice arg) {
+    return arg.size > sizeof(uint64_t) && arg.size % sizeof(uint64_t) == 0 &&
+           arg.size <= (1 + LIMIT_ONCE_PREDECESSORS) * sizeof(uint64_t);
+}
+
 static enum error_code check_args(struct command *command, const struct command_rule *rule,
                                   struct error *error) {
     if (rule->traits & TRAIT_WATCHES) {
@@ -516,6 +553,9 @@ static enum error_code check_args(struct command *command, const struct command_
         char letter = command_arg_letter(rule, i);
         if (letter == '\0') {
             letter = *added++;
+        }
+        if (command->kind == COMMAND_ONCE && i == 2 && has_predecessors(arg)) {
+            continue;
         }
         enum error_code code =
             letter == 'c' ? check_nested(command, arg, error) : check_arg(letter, arg, error);

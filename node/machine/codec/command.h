@@ -192,6 +192,10 @@ static inline bool command_runs_script(struct slice bytes) {
 }
 /* Whether a decoded command is a read, or the effects of a script that has written nothing. */
 bool command_only_reads(const struct command *command);
+/* Returns the u64 sequence numbers that a ONCE must follow. The arguments may be malformed. */
+struct slice command_once_predecessors(const struct command *once);
+/* Whether a ONCE that has predecessors may hold this read. */
+bool command_may_be_ordered_read(enum command_kind kind);
 /* Returns the encoded write of a decoded ONCE. */
 struct slice command_unwrap_once(const struct command *once);
 /* Returns the project_owner() of an encoded command, or an empty slice if it has none or is

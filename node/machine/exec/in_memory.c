@@ -178,7 +178,8 @@ static bool once_changes_memory_only(const struct executor *executor,
     }
     /* The stored result stays in memory unless it is a key's value. The row is prefetched before
      * the session is checked (prefetch.c), so even a write that will be rejected needs it. */
-    return !command_returns_value(&nested) && command_changes_memory_only(executor, &nested);
+    return command_is_write(nested.kind) && !command_returns_value(&nested) &&
+           command_changes_memory_only(executor, &nested);
 }
 
 bool executor_changes_memory_only(const struct executor *executor, struct slice batch_bytes) {

@@ -287,6 +287,19 @@ static bool may_run(struct executor *executor, struct once_session *session,
     return false;
 }
 
+/* A number below DONE has a result that was discarded, or its client has given up on it. */
+static bool follows_predecessors(struct operation *op, const struct once_session *session) {
+    struct reader numbers = reader_make(command_once_predecessors(op->command));
+    while (numbers.rest.size > 0) {
+        uint64_t sequence = reader_u64(&numbers);
+        if (sequence >= session->low && once_find_result(session, sequence) == NULL) {
+            OP_REFUSE(op, REFUSAL_OUT_OF_ORDER, .numbers = {sequence});
+            return false;
+        }
+    }
+    return true;
+}
+
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
@@ -307,7 +320,7 @@ void apply_once(struct operation *op) {
     struct once_session *session =
         find_open(op->context, op->command, next_session_id(op), op->result);
     uint64_t sequence = next_number(op);
-    uint64_t low = next_number(op);
+    uint64_t low = bytes_get_u64(next_arg(op).data); /* The predecessors follow it. */
     if (session == NULL) {
         return;
     }
@@ -326,7 +339,8 @@ void apply_once(struct operation *op) {
         op->context->code =
             replay_result(op->context, session, sequence, stored, op->result, op->context->error);
         op->result->is_replay = op->context->catalog->state.level >= MACHINE_LEVEL_5;
-    } else if (may_run(op->context->executor, session, op->command, sequence, op->result)) {
+    } else if (may_run(op->context->executor, session, op->command, sequence, op->result) &&
+               follows_predecessors(op, session)) {
         run_and_store(op, session, sequence);
     }
 }

@@ -11,8 +11,13 @@ static_assert(SENT_WORD_BYTES > SLOW_LOG_ARG_BYTES + CREDENTIAL_SIZE_MAX,
 
 static const char redacted[] = "(redacted)";
 
+unsigned sent_command_once_position(unsigned argc, const struct slice *argv) {
+    unsigned at = argc > 3 && slice_equal_nocase(argv[3], "DONE") ? 5 : 3;
+    return argc > at && slice_equal_nocase(argv[at], "AFTER") ? at + 2 : at;
+}
+
 struct sent_command sent_command_unwrap(struct sent_command once) {
-    unsigned at = once.argc > 3 && slice_equal_nocase(once.argv[3], "DONE") ? 5 : 3;
+    unsigned at = sent_command_once_position(once.argc, once.argv);
     const struct verb *verb = at < once.argc ? verb_find(once.argv[at]) : NULL;
     if (verb == NULL) {
         return once;

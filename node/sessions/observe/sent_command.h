@@ -11,6 +11,8 @@ struct sent_command {
 };
 
 struct sent_command sent_command_unwrap(struct sent_command once);
+/* Returns where the wrapped command begins in the words of a ONCE. That can be beyond `argc`. */
+unsigned sent_command_once_position(unsigned argc, const struct slice *argv);
 
 /* Returns the session's pending command, without a prefix of ONCE. */
 static inline struct sent_command sent_command_of(const struct session *session) {

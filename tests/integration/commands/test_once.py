@@ -46,6 +46,41 @@ class OnceTest(ClusterTest):
         self.assertEqual(self._error_of(cluster[3], "ONCE", session, 5, "INCR", "n"), "NOSESSION")
 
     @quick
+    @asan
+    def test_a_command_follows_its_predecessors(self):
+        cluster = self.start_cluster(shards=1)
+        self.assertEqual(cluster[1].call("ONCE", "ORDERED"), "OK")
+        once = ("ONCE", open_session(cluster.nodes))
+        script = ("EVAL", "return redis.call('APPEND', KEYS[1], 'c')", 1, "k")
+        chain = [
+            ((1, "APPEND", "k", "a"), 1),
+            ((2, "AFTER", 1, "APPEND", "k", "b"), 2),
+            ((3, "DONE", 1, "AFTER", 2, "GET", "k"), b"ab"),
+            ((4, "AFTER", "0,2,3", *script), 3),
+        ]
+        for done, (words, wanted) in enumerate(chain):
+            for early, _ in chain[done + 1 :]:
+                with self.assertRaisesRegex(ReplyError, "a predecessor has not taken effect"):
+                    cluster[2].call(*once, *early)
+            self.assertEqual(cluster[3].call(*once, *words), wanted)
+        cluster.leader_of().kill()
+        node = cluster.leader_of()
+        self.assertEqual(node.call(*once, *chain[2][0]), b"ab", "a retried read keeps its result")
+        given_up = (6, "DONE", 6, "AFTER", 5, "APPEND", "k", "d")
+        self.assertEqual(node.call(*once, *given_up), 4)
+        for words in (
+            ("GET", "k"),
+            ("AFTER", 7, "DEL", "k"),
+            ("AFTER", "1,", "DEL", "k"),
+            ("AFTER", ",".join(["1"] * 65), "DEL", "k"),
+            ("AFTER", 1),
+            ("AFTER", 1, "KEYS", "*"),
+            ("AFTER", 1, "BLPOP", "list", 1),
+        ):
+            self.assertEqual(self._error_of(node, *once, 7, *words), "ERR", words)
+        self.assertEqual(node.call("GET", "k"), b"abcd")
+
+    @quick
     @sanitizer
     def test_attempts_at_the_same_time(self):
         """All nodes are given the same numbers at once: one of the attempts runs."""
