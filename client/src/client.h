@@ -6,6 +6,7 @@
  *   operations.c   validates the arguments, on the caller's thread
  *   request.c      creates the request and adds it to the inbox
  *   route.c        selects a node and a connection, or delays the request
+ *   order.c        delays a request until it can follow the earlier ones on its keys
  *   once.c         assigns a sequence number to a write
  *   lane.c         adds the request's context; switching.c does this for older servers
  *   pipeline.c     encodes the request and records that it awaits a reply
@@ -27,6 +28,7 @@
 #include "base/prng.h"
 #include "client/include/invoke_kv.h"
 #include "client/src/options.h"
+#include "client/src/order_state.h"
 #include "client/src/wheel.h"
 #include "protocol/slot_map.h"
 
@@ -166,6 +168,7 @@ struct ikv_client {
     struct list_node awaiting_nearest[PURPOSE_COUNT];
     bool session_used; /* a PURPOSE_SESSION connection has been established before */
     bool once_unsupported;
+    struct client_order order;
     struct shard_writes shards[CLIENT_SHARDS_MAX];
     struct list_node connections;
     struct list_node dirty;              /* connections that have output to flush */

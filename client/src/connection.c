@@ -480,8 +480,10 @@ static void distribute_pending(struct connection *connection) {
     list_splice_tail(&waiting, &connection->pipeline.pending);
     LIST_DRAIN(struct request, request, &waiting, link) {
         struct connection *target = connection_get(connection->node, request->purpose);
-        if (target != NULL) {
+        if (target == connection) {
             connection_push(target, request);
+        } else if (target != NULL) { /* That connection may have been idle, which routing checks. */
+            request_wait(request, &connection->client->to_route);
         } else {
             request_on_connection_lost(request, false, client->last_error, client->last_error_text);
         }

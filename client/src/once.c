@@ -25,8 +25,10 @@ struct once {
     bool is_expired; /* the server replied -NOSESSION */
     char id[ID_SIZE + 1];
     uint64_t opened_ms;
-    uint64_t used_at_age_ms;     /* the server has renewed the session at this time or later */
-    uint64_t next;               /* the next sequence number, starting at 1 */
+    uint64_t used_at_age_ms; /* the server has renewed the session at this time or later */
+    uint64_t next;           /* the next sequence number, starting at 1 */
+    /* If not 0, DONE stays at or below this number, and the session takes no further writes. */
+    uint64_t done_max;
     struct list_node pending;    /* incomplete requests, ordered by sequence number */
     struct ikv_project *project; /* the project that opened the session; holds a reference */
     struct shard_writes *shard;
@@ -254,6 +256,8 @@ enum once_status once_prepare(struct request *request) {
             return ONCE_UNKNOWN;
         }
         once_release(request);
+    } else if (request->once != NULL && request->once->done_max != 0 && !request->maybe_applied) {
+        once_release(request);
     }
     if (request->once != NULL || !request->wants_idempotency || client->options.exactly_once == 0 ||
         client->once_unsupported || !project_shard(request->project, &shard_id)) {
@@ -272,7 +276,7 @@ enum once_status once_prepare(struct request *request) {
     return ONCE_WAIT;
 }
 
-void once_release(struct request *request) {
+void once_finish(struct request *request) {
     struct once *once = request->once;
     if (once == NULL) {
         return;
@@ -292,15 +296,34 @@ void once_release(struct request *request) {
     }
 }
 
+/* An attempt of a later request may still arrive and name the old number. If DONE passed that
+ * number, the shard would conclude that this request was given up, and let the later one overtake.
+ */
+void once_release(struct request *request) {
+    struct once *once = request->once;
+    if (once != NULL && request->order.is_named) {
+        if (once->done_max == 0 || request->sequence < once->done_max) {
+            once->done_max = request->sequence;
+        }
+        retire(once);
+        request->order.is_named = false;
+    }
+    once_finish(request);
+}
+
 void once_note_use(const struct request *request) {
     struct once *once = request->once;
-    if (once != NULL && once->used_at_age_ms < request->numbered_at_age_ms) {
+    if (once_is_sent(request) && once->used_at_age_ms < request->numbered_at_age_ms) {
         once->used_at_age_ms = request->numbered_at_age_ms;
     }
 }
 
 void once_mark_expired(struct request *request) {
     request->once->is_expired = true;
+    /* A restore ends every session, and may also have lowered the feature level. */
+    if (request->client->order.support == ORDER_SUPPORTED) {
+        request->client->order.support = ORDER_UNKNOWN;
+    }
 }
 
 /* A session's stored results count against the project that opened it. Other projects switch to a
@@ -325,15 +348,36 @@ bool once_switch_session(struct request *request, const char *text) {
     return true;
 }
 
-unsigned once_argc(void) {
-    return 5;
+/* A read can go through the log only with AFTER, so it names the number 0 if it has to. */
+static bool has_after(const struct request *request) {
+    return request->order.n_after > 0 || request->order.is_logged_read;
+}
+
+unsigned once_argc(const struct request *request) {
+    return has_after(request) ? 7 : 5;
+}
+
+static bool append_after(struct text *out, const struct order_entry *order) {
+    char list[LIMIT_ONCE_PREDECESSORS * sizeof ",18446744073709551615\r\n"];
+    size_t size = 0;
+    for (uint32_t i = 0, n = 0; n < order->n_after; i++) {
+        if (order->claims[i].after != 0) {
+            size += text_format_header(list + size, ',', order->claims[i].after) - strlen("\r\n");
+            n++;
+        }
+    }
+    return text_append_bulk(out, "AFTER", 5) &&
+           (size > 0 ? text_append_bulk(out, list + 1, size - 1) : text_append_bulk(out, "0", 1));
 }
 
 bool once_append(struct text *out, const struct request *request) {
     const struct once *once = request->once;
+    uint64_t done = lowest_pending_sequence(once);
+    done = once->done_max != 0 && once->done_max < done ? once->done_max : done;
     return text_append_bulk(out, "ONCE", 4) && text_append_bulk(out, once->id, strlen(once->id)) &&
            text_append_bulk_number(out, request->sequence) && text_append_bulk(out, "DONE", 4) &&
-           text_append_bulk_number(out, lowest_pending_sequence(once));
+           text_append_bulk_number(out, done) &&
+           (!has_after(request) || append_after(out, &request->order));
 }
 
 /* --- shutdown --------------------------------------------------------------------------------- */

@@ -21,14 +21,20 @@ enum once_status {
 
 /* Assigns a session and a sequence number to the request if it needs them. */
 enum once_status once_prepare(struct request *request);
-/* Detaches a request from its session, which allows the server to discard the stored result. */
+/* Detaches a completed request from its session, which lets the server discard its result. */
+void once_finish(struct request *request);
+/* Takes back the sequence number of a request that has had no effect, and will get another one. */
 void once_release(struct request *request);
 /* Records that the request has succeeded, which has renewed its session. */
 void once_note_use(const struct request *request);
 /* Marks the request's session as expired, so that once_prepare() assigns a new one. */
 void once_mark_expired(struct request *request);
+/* A read that has left the log again keeps its number, but is sent without it. */
+static inline bool once_is_sent(const struct request *request) {
+    return request->once != NULL && request->wants_idempotency;
+}
 /* These count and append the ONCE arguments that precede the command. */
-unsigned once_argc(void);
+unsigned once_argc(const struct request *request);
 bool once_append(struct text *out, const struct request *request);
 /* Handles a -BUSY reply. If it was caused by the fair share of another project that opened the
  * session, moves the request to a new session and returns true. */

@@ -88,9 +88,9 @@ static bool append_prefix(struct text *out, const struct request *request) {
     if (request->commands > 0) {
         return text_append_command(out, 1, multi);
     }
-    unsigned extra = request->once != NULL ? once_argc() : 0;
+    unsigned extra = once_is_sent(request) ? once_argc(request) : 0;
     return text_append_header(out, '*', request->argc + extra) &&
-           (request->once == NULL || once_append(out, request));
+           (extra == 0 || once_append(out, request));
 }
 
 static bool append_suffix(struct text *out, const struct request *request) {
@@ -101,7 +101,7 @@ static bool append_suffix(struct text *out, const struct request *request) {
     if (request->once == NULL) {
         return text_append_command(out, 1, exec);
     }
-    return text_append_header(out, '*', once_argc() + 1) && once_append(out, request) &&
+    return text_append_header(out, '*', once_argc(request) + 1) && once_append(out, request) &&
            text_append_bulk(out, exec[0], strlen(exec[0]));
 }
 

@@ -80,6 +80,7 @@ void project_unref(struct ikv_project *project) {
     pthread_mutex_lock(&client->mutex);
     release(client, project->identity);
     pthread_mutex_unlock(&client->mutex);
+    hash_table_free(&project->order.last_claims);
     free(project);
     client_unref(client);
 }
@@ -158,6 +159,8 @@ int ikv_project_open(ikv_client *client, const char *name, const char *token, en
     atomic_init(&made->refs, 1);
     client_ref(client);
     made->client = client;
+    list_init(&made->order.requests);
+    list_init(&made->order.clears);
     made->level = level;
     made->max_stale_ms = max_stale_ms;
     *project = made;
@@ -177,6 +180,7 @@ int ikv_project_select(ikv_project *project, unsigned database, ikv_project **se
     if (*selected != NULL) {
         (*selected)->database = (int)database;
         (*selected)->creates = project->creates;
+        (*selected)->keeps_order = project->keeps_order;
     }
     return error;
 }
@@ -187,6 +191,14 @@ int ikv_project_create_on_use(ikv_project *project) {
                            "only a handle without a project token can create its project");
     }
     project->creates = true;
+    return message_set(IKV_OK, NULL);
+}
+
+int ikv_project_keep_order(ikv_project *project) {
+    if (project == NULL) {
+        return message_set(IKV_ERR_INVALID, "the project handle is NULL");
+    }
+    project->keeps_order = true;
     return message_set(IKV_OK, NULL);
 }
 

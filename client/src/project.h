@@ -35,6 +35,8 @@ struct ikv_project {
     uint32_t max_stale_ms;
     int database;
     atomic_bool creates; /* see ikv_project_create_on_use() */
+    atomic_bool keeps_order;
+    struct handle_order order;
 };
 
 void project_ref(struct ikv_project *project);

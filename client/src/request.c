@@ -290,6 +290,7 @@ void request_park(struct request *request, uint64_t delay_ms) {
     ikv_client *client = request->client;
     uint64_t at_ms = client->now_ms + delay_ms;
     request->guessed_ms = 0;
+    request->order.is_underway = false;
     list_remove(&request->link);
     request->state = REQUEST_WAITING;
     wheel_arm(&client->wheel, &request->timer,

@@ -5,6 +5,8 @@
 #include "client/src/text.h"
 #include "client/src/value.h"
 
+enum { REQUEST_BULK_SIZE = 256 * 1024 }; /* writes of at least this size use a separate lane */
+
 enum request_state {
     REQUEST_NEW,      /* not routed yet */
     REQUEST_WAITING,  /* waiting in a list or for its timer */
@@ -62,6 +64,8 @@ struct request {
     struct list_node once_link;
     uint64_t sequence;
     uint64_t numbered_at_age_ms;
+
+    struct order_entry order;
 };
 
 /* Encodes a command as a request without validating it, and takes a reference to `project`. Returns

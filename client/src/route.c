@@ -7,6 +7,7 @@
 #include "client/src/errors.h"
 #include "client/src/health.h"
 #include "client/src/once.h"
+#include "client/src/order.h"
 #include "client/src/project.h"
 #include "client/src/resolve.h"
 #include "client/src/switching.h"
@@ -16,7 +17,6 @@
 enum {
     NO_NODE_WAIT_MS = 20, /* minimum retry delay when no node is usable */
     NO_NODE_WAIT_MAX_MS = 2000,
-    BULK_SIZE = 256 * 1024, /* writes of at least this size use a separate connection */
     REDIRECTS_MAX = 3, /* after this many, the nodes disagree on the leader, so let them forward */
     REDIRECTED_WAIT_MS = 10,
     TUNNEL_WAIT_MS = 5, /* between checks whether a seed has identified its member */
@@ -192,7 +192,8 @@ static enum purpose purpose_of(const struct request *request) {
     if (!request->is_write) {
         return PURPOSE_READ;
     }
-    return request->body_size >= BULK_SIZE ? PURPOSE_BULK : PURPOSE_WRITE;
+    bool is_bulk = request->body_size >= REQUEST_BULK_SIZE || request->order.is_bulk;
+    return is_bulk ? PURPOSE_BULK : PURPOSE_WRITE;
 }
 
 /* Returns true if a write should be held back because its shard has long been without a leader. A
@@ -237,7 +238,9 @@ static void route_without_topology(struct request *request) {
         const struct connection *control = client->nodes[i]->connections[PURPOSE_CONTROL];
         if (control != NULL && connection_is_multiplexed(control)) {
             client->needs_topology_refresh = true;
-            send_to_guess(request, client->nodes[i], PURPOSE_READ);
+            if (order_start_attempt(request)) {
+                send_to_guess(request, client->nodes[i], PURPOSE_READ);
+            }
             return;
         }
     }
@@ -257,13 +260,18 @@ static void route(struct request *request) {
         return;
     }
     topology_offer_project(request->project);
+    if (order_holds(request)) {
+        return;
+    }
     if (!client->topology.known && !client->topology.unsupported) {
         route_without_topology(request);
         return;
     }
     switch (once_prepare(request)) {
     case ONCE_READY:
-        route_by_level(request);
+        if (order_start_attempt(request)) {
+            route_by_level(request);
+        }
         return;
     case ONCE_WAIT:
         return;
@@ -338,6 +346,9 @@ static void expire(struct request *request) {
         fail_request(request, client->last_error, text);
     } else if (request->last_error != IKV_OK) {
         fail_request(request, request->last_error, request->reply.message);
+    } else if (request->order.is_held) {
+        fail_request(request, IKV_ERR_TIMEOUT,
+                     "an earlier request on the same key had not completed by the deadline");
     } else {
         fail_unconnected(request);
     }
@@ -355,7 +366,8 @@ void route_abandon(struct request *request) {
 static void finish(struct request *request) {
     timer_disarm(&request->timer);
     list_remove(&request->active_link);
-    once_release(request);
+    order_remove(request);
+    once_finish(request);
     request_call_back(request);
 }
 
@@ -373,7 +385,7 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
     }
 }
 
-void route_queued_requests(ikv_client *client) {
+static void route_batch(ikv_client *client) {
     struct list_node taken;
     list_init(&taken);
     list_splice_tail(&taken, &client->to_route);
@@ -386,9 +398,21 @@ void route_queued_requests(ikv_client *client) {
         if (request->state == REQUEST_NEW) {
             list_push(&client->active_requests, &request->active_link);
             timer_init(&request->timer, on_timer);
+            if (!order_add(request)) {
+                request_end(request, IKV_ERR_NOMEM, NULL);
+                continue;
+            }
         }
         route(request);
     }
+}
+
+/* Each request of a busy key wakes the next one, and they should all leave in one packet. */
+void route_queued_requests(ikv_client *client) {
+    do {
+        client->order.has_woken = false;
+        route_batch(client);
+    } while (client->order.has_woken);
 }
 
 /* --- reply handling --------------------------------------------------------------------------- */
@@ -475,6 +499,12 @@ static void on_stale(struct request *request, struct connection *connection,
 static void on_error_reply(struct request *request, struct connection *connection,
                            const ikv_value *value) {
     struct error_class classified = error_classify(value);
+    bool is_write_denied = classified.error == IKV_ERR_AUTH ||
+                           classified.error == IKV_ERR_PERMISSION ||
+                           classified.error == IKV_ERR_NO_SPACE;
+    if (order_recover(request, value->data, is_write_denied)) {
+        return;
+    }
     switch (classified.action) {
     case ERROR_FINAL:
         on_final_error(request, connection, classified, value);
