@@ -10,7 +10,7 @@ const { promisify } = require('node:util');
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { Budget } = require('./budget.js');
-const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
+const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { Call, isTraced, textsInArena } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
@@ -23,9 +23,6 @@ const HELD_BYTES_MAX = 256 * 1024 * 1024;
 const SHORT_TEXT = 48; // written character by character, which is faster than a call
 
 function forget() {}
-
-const tooManyHeld = () =>
-  new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true);
 
 // Each message of a sandbox is a separate event, so only setImmediate() collects the calls of many guests in one batch.
 // Fake timers must not hold requests back. If one was installed before this file was loaded, a microtask is used instead.
@@ -50,12 +47,10 @@ class Batch {
     this.decodes = [];
     this.free = [];
     this.pending = 0;
-    this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
+    this.held = new Map(); // by request number: requests that wait for a watch to start
     this.budget = new Budget(HELD_MAX, HELD_BYTES_MAX);
     this.owners = []; // a WeakRef of each kv, by project number
     this.dropped = new FinalizationRegistry((number) => this.closeProject(number));
-    this.firstUses = []; // by project number, for projects that are created on first use
-    this.retries = new Map(); // by request number, for requests to those projects
     // By number of the watch.
     this.watches = new Map();
     this.gate = new WatchGate((number) => {
@@ -84,14 +79,13 @@ class Batch {
   }
 
   // Returns what makeKv(number) returns. The project stays open until that is garbage-collected.
-  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
-    const number = addon.projectOpen(this.handle, name, token, LEVELS[consistency], maxStale);
+  openProject({ name, token, consistency, maxStale, create }, makeKv) {
+    const number = addon.projectOpen(this.handle, name, token, LEVELS[consistency], maxStale, create);
     if (number < 0) {
       throw errorOf(-number, number === -1 ? `invalid project name ${JSON.stringify(name)} or invalid project options` : '');
     }
     const kv = makeKv(number);
     this.projects[number] = name;
-    this.firstUses[number] = firstUse;
     this.owners[number] = new WeakRef(kv);
     this.dropped.register(kv, number);
     return kv;
@@ -185,54 +179,12 @@ class Batch {
     if (this.traced) {
       this.trace(id, op, project, size);
     }
-    const firstUse = project >= 0 ? this.firstUses[project] : undefined;
-    if (firstUse !== undefined) {
-      this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
-      if (firstUse.blocks(op)) {
-        const refusal = this.hold(id, project) ? undefined : tooManyHeld();
-        void firstUse.wait(() => this.retry(id, refusal));
-        return id;
-      }
-    }
-    this.admit(op, id, project, timeout, size, valueSize, number, extra);
-    return id;
-  }
-
-  admit(op, id, project, timeout, size, valueSize, number, extra) {
     if (this.gate.blocks(this.projects[project])) {
       this.delay(op, id, project, timeout, size, valueSize, number, extra);
     } else {
       this.enqueue(op, id, project, timeout, size, valueSize, number, extra);
     }
-  }
-
-  keepForRetry(op, id, project, timeout, ...rest) {
-    const bytes = Buffer.from(this.arena.subarray(this.mark, this.used));
-    this.retries.set(id, {
-      owner: this.owners[project].deref(), // keeps the project's handle open
-      recover: this.firstUses[project].begin(timeout || this.timeout),
-      send: (left) => {
-        this.bytes(bytes);
-        this.admit(op, id, project, left, ...rest);
-      },
-    });
-  }
-
-  // The request keeps its number while it waits, so that it can still be aborted.
-  async retry(id, error) {
-    const { recover, send } = this.retries.get(id);
-    try {
-      const left = await recover(error);
-      if (this.unhold(id)) {
-        send(left);
-        return;
-      }
-    } catch (final) {
-      this.unhold(id);
-      this.rejects[id](final);
-    }
-    this.release(id);
-    this.rest();
+    return id;
   }
 
   // Removes the request from the arena and counts it as waiting. Returns false if that exceeds the store's limits.
@@ -370,7 +322,6 @@ class Batch {
   // The caller of a request waits no longer; its answer will find nobody.
   abandon(id, reason) {
     this.calls.get(id)?.end(reason);
-    this.retries.delete(id);
     this.resolves[id] = forget;
     this.rejects[id] = forget;
     this.decodes[id] = forget;
@@ -382,9 +333,6 @@ class Batch {
     this.decodes[id] = undefined;
     this.free.push(id);
     this.pending--;
-    if (this.retries.size > 0) {
-      this.retries.delete(id);
-    }
     if (this.calls.size > 0) {
       this.calls.delete(id);
     }
@@ -406,10 +354,6 @@ class Batch {
       }
       if (kind === Kind.RESENT) {
         this.calls.get(id)?.resent(meta[at + 2]);
-        continue;
-      }
-      if (kind === Kind.ERROR && this.retries.has(id)) {
-        void this.retry(id, errorOf(meta[at + 2], extras[meta[at + 3]]));
         continue;
       }
       const resolve = this.resolves[id];

@@ -6,11 +6,19 @@ const { KvError } = require('./errors.js');
 const { Failure } = require('./fetch-failure.js');
 const { toWire } = require('./wire.js');
 
+/** @type {number[]} */
+const NO_NUMBERS = [];
+
 class Call {
   #queuing; // MULTI and the commands of a transaction
   #last; // the command itself, or EXEC
   /** @type {{ session: import('./fetch-sessions.js').Session, sequence: number } | undefined} */
   once;
+  /** @type {import('./fetch-order.js').Place | undefined} */
+  place;
+  /** @type {number[]} */
+  after = NO_NUMBERS; // the sequence numbers of the calls that the current attempt must follow
+  omitsNumber = false; // A read that cannot go through the log keeps its number, which later calls may have named.
   /** @type {string | undefined} */
   pinnedNode;
   /** @type {string | undefined} */
@@ -24,6 +32,7 @@ class Call {
   stalls = 0;
   mayHaveRun = false;
   isOver = false;
+  hasSpoiledRequest = false; // A request that it shared has failed as a whole.
 
   /**
    * @param {Uint8Array[][]} commands
@@ -45,15 +54,23 @@ class Call {
     this.replyCount = isTransaction ? commands.length + 2 : 1;
     this.size = this.#queuing.length + this.#last.length;
     this.timeout = timeout;
+    this.isTransaction = isTransaction;
     this.needsLeader = isTransaction;
     // A refused EXEC can leave its transaction open, which would swallow the commands of other calls.
     this.isAlone = isTransaction || isAction;
   }
 
+  get isLoggedRead() {
+    return this.kind === 'read' && this.once !== undefined && !this.omitsNumber;
+  }
+
   // Returns the commands as JSON arrays, separated by commas.
   encode() {
-    const prefix = this.once?.session.prefix(this.once.sequence).map((word) => `${JSON.stringify(word)},`).join('') ?? '';
-    return `${this.#queuing}[${prefix}${this.#last.slice(1)}`;
+    const once = this.omitsNumber ? undefined : this.once;
+    const prefix = once?.session.prefix(once.sequence).map((word) => `${JSON.stringify(word)},`).join('') ?? '';
+    // A read can go through the log only with AFTER, so it names the number 0 if it has to.
+    const after = this.after.length > 0 || this.isLoggedRead ? `"AFTER","${this.after.join() || 0}",` : '';
+    return `${this.#queuing}[${prefix}${after}${this.#last.slice(1)}`;
   }
 
   /**
@@ -71,6 +88,10 @@ class Call {
     if (failure.prefix === 'NOSESSION' && this.once !== undefined) {
       this.once.session.isGone = true;
       this.releaseNumber();
+    }
+    if (this.isLoggedRead && !failure.isTransient && !failure.isResult) {
+      this.omitsNumber = true; // The cause may affect only writes, as a full disk does.
+      return;
     }
     const isSafe = this.kind === 'read' || !this.mayHaveRun || this.once !== undefined;
     if (!isSafe || !(failure.isTransient || (failure.isMisconfigured && ++this.#misconfigured <= nodes))) {

@@ -40,6 +40,10 @@ class Failure extends Error {
     this.isMisconfigured = code === 'TLS' || code === 'PROTOCOL'; // only another node can help
   }
 
+  get isOutOfOrder() {
+    return this.message.startsWith('BUSY a predecessor has not taken effect');
+  }
+
   toError() {
     return errorFor(this.code, this.message);
   }

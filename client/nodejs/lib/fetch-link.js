@@ -12,6 +12,7 @@ const { checkSecret } = require('./fetch-options.js');
 const { Pipeline } = require('./fetch-pipeline.js');
 const { Sessions } = require('./fetch-sessions.js');
 const { ChangeStream } = require('./fetch-watch.js');
+const { FirstUse } = require('./first-use.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { toResult } = require('./resp.js');
@@ -19,7 +20,9 @@ const { now } = require('./runtime.js');
 const trace = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
-/** @typedef {{ pipeline: Pipeline, firstUse?: import('./first-use.js').FirstUse }} Project */
+const PROBE_INTERVAL_MS = 60000;
+
+/** @typedef {{ pipeline: Pipeline, firstUse?: FirstUse, probing?: Promise<void> }} Project */
 
 class FetchLink extends CommandLink {
   #settings;
@@ -28,6 +31,7 @@ class FetchLink extends CommandLink {
   #cluster;
   #sessions = new Sessions((call, pipeline) => this.#supervise(call, () => this.#attempt(call, pipeline)));
   #lastId = 0;
+  #probedAt = 0;
   /** @type {Map<number, Call>} */
   #calls = new Map(); // of the application
   #budget;
@@ -55,10 +59,10 @@ class FetchLink extends CommandLink {
 
   /**
    * @template Kv
-   * @param {{ name: string, token: string, consistency: string, maxStale: number, firstUse: Project['firstUse'] }} options
+   * @param {{ name: string, token: string, consistency: string, maxStale: number, create: boolean }} options
    * @param {(project: Project) => Kv} makeKv
    */
-  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
+  openProject({ name, token, consistency, maxStale, create }, makeKv) {
     const { user, secret } = this.#settings;
     if (!/^\P{Cc}{1,128}$/u.test(name)) {
       throw errorOf(1, `invalid project name ${JSON.stringify(name)}: it must have 1 to 128 characters and no control characters`);
@@ -67,7 +71,23 @@ class FetchLink extends CommandLink {
       throw errorOf(1, 'a store that has a user and a secret cannot use project tokens');
     }
     const login = secret === '' ? { user: name, secret: checkSecret(token, 'token'), isToken: true } : { user, secret };
+    const firstUse = create ? new FirstUse((timeout) => this.#create(name, timeout), consistency !== 'linearizable') : undefined;
     return makeKv({ pipeline: new Pipeline(this.#nodes, { name, ...login, consistency, maxStale }, this.#settings), firstUse });
+  }
+
+  /**
+   * The request waits for the project's shard, so it has its own pipeline. A repetition finds that the project exists.
+   * @param {string} name
+   * @param {number} timeout
+   */
+  async #create(name, timeout) {
+    const call = Object.assign(new Call([['PROJECT', 'CREATE', name].map(fromText)], timeout), { kind: 'read' });
+    const pipeline = new Pipeline(this.#nodes, this.#cluster.pipeline.scope, this.#settings);
+    await this.#supervise(call, () => this.#attempt(call, pipeline)).catch((error) => {
+      if (error.reason !== 'project_exists') {
+        throw error;
+      }
+    });
   }
 
   async close() {
@@ -105,6 +125,7 @@ class FetchLink extends CommandLink {
         this.#pin(call, toText(parts[0].subarray(0, -1)));
       }
       const release = this.#admit(id, call, project.pipeline.scope.name);
+      this.#order(call, commands, project);
       const span = trace.isTraced() && new trace.Call(op, project.pipeline.scope.name, trace.textsOf(parts, size), this.#nodes.current);
       /** @param {unknown} [error] */
       const finish = (error) => {
@@ -115,7 +136,7 @@ class FetchLink extends CommandLink {
           span.end(error);
         }
       };
-      this.#supervise(call, () => this.#run(op, call, project)).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
+      this.#supervise(call, () => this.#run(call, project), project.pipeline).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
         finish();
         resolve(value);
       }, (error) => {
@@ -126,6 +147,40 @@ class FetchLink extends CommandLink {
       reject(error);
     }
     return id;
+  }
+
+  /**
+   * Gives a call its place in the order. An eventual read may miss even completed writes, so it has no order to keep.
+   * @param {Call} call
+   * @param {(string | Uint8Array)[][]} commands
+   * @param {Project} project
+   */
+  #order(call, commands, project) {
+    const { order, scope } = project.pipeline;
+    const isEventual = scope.consistency === 'eventual' && call.kind === 'read' && !call.isTransaction;
+    if (this.#nodes.hasAfter === false && now() - this.#probedAt > PROBE_INTERVAL_MS) {
+      this.#nodes.hasAfter = undefined;
+    }
+    const takesPart = this.#nodes.hasAfter !== false && this.#settings.exactlyOnce && scope.name !== undefined && !isEventual;
+    if (takesPart && order.add(call, commands) && this.#nodes.hasAfter === undefined) {
+      project.probing ??= this.#probe(project);
+    }
+  }
+
+  /**
+   * Asks whether the cluster supports AFTER. Each handle asks for itself, because another project may be denied.
+   * @param {Project} project
+   */
+  async #probe(project) {
+    const call = Object.assign(new Call([['ONCE', 'ORDERED'].map(fromText)], this.timeout), { kind: 'read' });
+    const hasAfter = await this.#supervise(call, () => this.#attempt(call, project.pipeline))
+      .then(() => true, (error) => (error.code === 'REFUSED' ? false : undefined));
+    project.probing = undefined;
+    if (hasAfter !== undefined) {
+      this.#nodes.hasAfter = hasAfter;
+      this.#probedAt = now();
+      project.pipeline.requeueWaiting();
+    }
   }
 
   /**
@@ -173,14 +228,16 @@ class FetchLink extends CommandLink {
    * write that was reported as not done cannot be sent afterwards.
    * @param {Call} call
    * @param {() => Promise<unknown>} work
+   * @param {Pipeline} [pipeline] in whose order the call has a place
    */
-  #supervise(call, work) {
+  #supervise(call, work, pipeline) {
     return new Promise((resolve, reject) => {
       const cancelTimer = setReplyTimer(() => fail(call.timeoutError()), call.timeout);
       const ending = (/** @type {(value: unknown) => void} */ settle) => (/** @type {unknown} */ value) => {
         if (this.#running.delete(call)) {
           cancelTimer();
           call.end();
+          pipeline?.order.remove(call, settle === resolve ? value : undefined);
           settle(value);
         }
       };
@@ -191,18 +248,18 @@ class FetchLink extends CommandLink {
   }
 
   /**
-   * @param {number} op
    * @param {Call} call
    * @param {Project} project
    */
-  async #run(op, call, { pipeline, firstUse }) {
+  async #run(call, { pipeline, firstUse, probing }) {
     const { name = '' } = pipeline.scope;
     const recover = firstUse?.begin(call.timeout);
-    if (recover && firstUse?.blocks(op)) {
-      await firstUse.wait(recover);
-    }
     if (this.#gate.blocks(name)) {
       await new Promise((resolve) => this.#gate.delay(name, call.timeout, resolve));
+    }
+    if (pipeline.order.isScriptInChain(call)) {
+      await probing;
+      call.kind = this.#nodes.hasAfter ? 'write' : call.kind;
     }
     for (;;) {
       try {
@@ -211,8 +268,12 @@ class FetchLink extends CommandLink {
         if (recover === undefined || call.isOver || !(error instanceof KvError)) {
           throw error;
         }
-        call.releaseNumber(); // the old number may have stored the error as its result
-        await recover(error);
+        // A write keeps its number, because an earlier attempt may still arrive after the creation.
+        if (error.outcome === 'unknown' && call.failure?.prefix === 'NOPROJECT' && call.once !== undefined) {
+          await recover(call.failure.toError()).catch(() => Promise.reject(error));
+        } else {
+          await recover(error);
+        }
       }
     }
   }
@@ -235,10 +296,19 @@ class FetchLink extends CommandLink {
         call.attempts++;
         const reply = await pipeline.send(call);
         call.cancelAttempt = undefined;
-        call.once?.session.noteUse(sentAt);
+        if (!call.omitsNumber) {
+          call.once?.session.noteUse(sentAt);
+        }
         return reply;
       } catch (error) {
         const failure = /** @type {Failure} */ (error);
+        if (failure.isOutOfOrder) {
+          call.noteFailure(failure, this.#nodes.urls.length);
+          continue; // The pipeline holds the call until its predecessor is sent again.
+        }
+        if (failure.prefix === 'NOSESSION' && this.#nodes.hasAfter) {
+          this.#nodes.hasAfter = undefined; // A restore ends every session, and may have lowered the feature level.
+        }
         if (call.sentTo !== undefined && (failure.isTransient || failure.isMisconfigured)) {
           pipeline.avoid(call.sentTo);
         }

@@ -33,7 +33,7 @@ function uncachedOptions() {
  * @property {Record<string, string>} headers
  * @property {string} [body]
  * @property {AbortController} abort ends the request with its reason, which must be a Failure
- * @property {() => number} silenceMs how long the node may send nothing
+ * @property {() => number} silenceMs how long the node may send nothing; this can grow during the request
  * @property {(chunk: Uint8Array) => void} onData receives the body of a successful response
  */
 
@@ -49,9 +49,13 @@ async function backOff(failures) {
 }
 
 class Nodes {
+  /** @type {boolean | undefined} */
+  hasAfter; // whether the cluster supports ONCE ... AFTER, if that is known
   #fetch;
   #onEvent;
   #uncached = uncachedOptions();
+  #bodies = 0; // of the requests in flight
+  #bodyBytes = 0;
   /** @type {Set<string>} */
   #responding = new Set();
   /** @type {Set<string>} */
@@ -86,6 +90,14 @@ class Nodes {
   }
 
   /**
+   * Estimates how much the store sends until a body has arrived, if its requests share the link equally.
+   * @param {number} size
+   */
+  sharedBytes(size) {
+    return Math.min(this.#bodyBytes, size * this.#bodies);
+  }
+
+  /**
    * Resolves at the end of a successful response, and rejects with a Failure otherwise.
    * @param {string} node
    * @param {Request} request
@@ -93,11 +105,20 @@ class Nodes {
   async request(node, request) {
     const { abort, silenceMs } = request;
     let cancelTimer = () => {};
-    const restartTimer = () => {
+    const restartTimer = (silentMs = 0) => {
       const ms = silenceMs();
       cancelTimer();
-      cancelTimer = setReplyTimer(() => abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true)), ms);
+      cancelTimer = setReplyTimer(() => {
+        if (silenceMs() > ms) {
+          restartTimer(ms);
+        } else {
+          abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true));
+        }
+      }, Math.max(1, ms - silentMs));
     };
+    const size = request.body?.length ?? 0;
+    this.#bodyBytes += size;
+    this.#bodies++;
     try {
       restartTimer();
       await this.#transfer(node, request, restartTimer);
@@ -113,6 +134,8 @@ class Nodes {
       }
       throw failure;
     } finally {
+      this.#bodyBytes -= size;
+      this.#bodies--;
       cancelTimer();
     }
   }

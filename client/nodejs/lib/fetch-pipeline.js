@@ -3,17 +3,23 @@
 
 const { concat, toText } = require('./bytes.js');
 const { Failure } = require('./fetch-failure.js');
+const { CallOrder } = require('./fetch-order.js');
 const { parseReplies } = require('./resp.js');
 const { isUint8Array } = require('./types.js');
 
 const REQUESTS_MAX = 6; // in flight
 const BATCH_CALLS = 256;
 const BATCH_SIZE = 64 * 1024;
+// Calls that follow others cannot use a concurrent request, so they get the room of all of them.
+const CHAIN_CALLS = REQUESTS_MAX * BATCH_CALLS;
+const CHAIN_SIZE = 768 * 1024; // Many proxies refuse a body of more than 1 MiB.
 const UPLOAD_BYTES_PER_MS = 1000; // fetch() does not report the progress of an upload, so this rate is assumed
 const DAY_MS = 86400000;
 
 /** @typedef {import('./fetch-call.js').Call} Call */
 /** @typedef {{ call: Call, resolve: (reply: unknown) => void, reject: (failure: Failure) => void }} Attempt */
+
+/** @typedef {{ attempts: Attempt[], size: number, loggedReads: number }} Batch */
 
 /**
  * @typedef {object} Scope
@@ -32,6 +38,11 @@ class Pipeline {
   #settings;
   /** @type {Set<Attempt>} */
   #queued = new Set();
+  /** @type {Set<Attempt>} */
+  #waiting = new Set(); // for earlier calls on their keys
+  /** @type {Attempt[] | undefined} */
+  #woken; // while a batch is being taken, the attempts that may be able to follow its calls
+  order = new CallOrder();
   #inFlight = 0;
   /** @type {string | undefined} */
   #retryNode; // used instead of the store's node until a call succeeds
@@ -58,7 +69,7 @@ class Pipeline {
     return new Promise((resolve, reject) => {
       const attempt = { call, resolve, reject };
       this.#queued.add(attempt);
-      call.cancelAttempt = () => this.#queued.delete(attempt) && reject(cancelled());
+      call.cancelAttempt = () => (this.#queued.delete(attempt) || this.#waiting.delete(attempt)) && reject(cancelled());
       this.#schedule();
     });
   }
@@ -74,30 +85,90 @@ class Pipeline {
     }
   }
 
+  // Lets the waiting calls check again, ahead of later ones, because the store has learned whether the cluster has AFTER.
+  requeueWaiting() {
+    const position = (/** @type {Attempt} */ { call }) => call.place?.position ?? 0;
+    this.#queued = new Set([...this.#waiting, ...this.#queued].sort((a, b) => position(a) - position(b)));
+    this.#waiting.clear();
+    this.#schedule();
+  }
+
   #schedule() {
     if (!this.#isScheduled) {
       this.#isScheduled = true;
       void Promise.resolve().then(() => {
         this.#isScheduled = false;
         while (this.#queued.size > 0 && this.#inFlight < REQUESTS_MAX) {
-          void this.#run(this.#takeBatch());
+          const batch = this.#takeBatch();
+          if (batch.length > 0) {
+            void this.#run(batch);
+          }
         }
       });
     }
   }
 
   #takeBatch() {
-    const batch = [];
-    let size = 0;
+    /** @type {Batch} */
+    const batch = { attempts: [], size: 0, loggedReads: 0 };
     for (const attempt of this.#queued) {
-      size += attempt.call.isAlone ? Infinity : attempt.call.size;
-      if (batch.length === BATCH_CALLS || (batch.length > 0 && size > BATCH_SIZE)) {
+      this.#woken = [];
+      if (!this.#offer(attempt, batch)) {
         break;
       }
-      this.#queued.delete(attempt);
-      batch.push(attempt);
+      for (const follower of this.#woken) {
+        this.#offer(follower, batch);
+      }
     }
-    return batch;
+    this.#woken = undefined;
+    const { attempts } = batch;
+    batch.attempts = []; // The places of later calls may keep the batch alive.
+    return attempts;
+  }
+
+  /**
+   * Adds a queued attempt to the batch, or makes it wait for an earlier call. Returns false if it needs another batch.
+   * @param {Attempt} attempt
+   * @param {Batch} batch
+   */
+  #offer(attempt, batch) {
+    const { call } = attempt;
+    const { hasAfter } = this.#nodes;
+    const found = hasAfter === false ? [] : this.order.examine(call, batch, hasAfter === true);
+    if (!Array.isArray(found)) {
+      this.#wait(attempt, found);
+      return true;
+    }
+    // Only writers can follow each other, and a node always ends a writer's transaction, so it need not be alone.
+    const follows = found.length > 0 && !call.hasSpoiledRequest && !batch.attempts[0].call.hasSpoiledRequest;
+    const isShared = batch.attempts.length > 0 && (call.isAlone || batch.attempts[0].call.isAlone);
+    const fits = follows
+      ? batch.attempts.length < CHAIN_CALLS && batch.size + call.size <= CHAIN_SIZE
+      : batch.attempts.length === 0 || (!isShared && batch.attempts.length < BATCH_CALLS && batch.size + call.size <= BATCH_SIZE);
+    if (fits) {
+      this.#queued.delete(attempt);
+      batch.attempts.push(attempt);
+      batch.size += call.size;
+      this.order.join(call, batch, found);
+    }
+    return fits;
+  }
+
+  /**
+   * @param {Attempt} attempt
+   * @param {import('./fetch-order.js').Place} blocker
+   */
+  #wait(attempt, blocker) {
+    this.#queued.delete(attempt);
+    this.#waiting.add(attempt);
+    this.order.postpone(attempt.call);
+    blocker.waiters.push(() => {
+      if (this.#waiting.delete(attempt)) {
+        this.#queued.add(attempt);
+        this.#woken?.push(attempt);
+        this.#schedule();
+      }
+    });
   }
 
   /** @param {Attempt[]} batch */
@@ -123,6 +194,7 @@ class Pipeline {
       const splits = batch.length > 1 && (['TOO_BIG', 'REFUSED'].includes(failure.code) || failure.prefix === 'UNCERTAIN');
       for (const { call, reject } of batch) {
         call.isAlone ||= splits;
+        call.hasSpoiledRequest ||= splits;
         reject(splits ? new Failure('BUSY', failure.message, failure.mayHaveRun) : failure);
       }
     }
@@ -182,7 +254,10 @@ class Pipeline {
     }
     // The wait doubles with each stall, so a slow request still finishes. A call that cannot be repeated waits until its deadline.
     const stalls = Math.max(...calls.map((call) => (call.kind === 'action' ? Infinity : call.stalls)));
-    const silenceMs = Math.min(DAY_MS, (stallTimeout + Math.floor(body.length / UPLOAD_BYTES_PER_MS)) * 2 ** stalls);
+    const waitFor = (/** @type {number} */ bytes) => stallTimeout + Math.floor(bytes / UPLOAD_BYTES_PER_MS);
+    const aloneMs = Math.min(DAY_MS, waitFor(body.length) * 2 ** stalls);
+    // Concurrent uploads slow each other down, but half of the timeout must remain for another node.
+    const sharedMaxMs = Math.min(...calls.map((call) => call.timeout)) / 2;
     /** @type {Uint8Array[]} */
     const chunks = [];
     let size = 0;
@@ -196,7 +271,7 @@ class Pipeline {
       },
       body,
       abort,
-      silenceMs: () => silenceMs,
+      silenceMs: () => Math.max(aloneMs, Math.min(sharedMaxMs, waitFor(this.#nodes.sharedBytes(body.length)))),
       onData(chunk) {
         size += chunk.length;
         if (size > maxReply) {

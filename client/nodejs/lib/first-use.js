@@ -1,22 +1,15 @@
-// Creates a project when a request finds it missing, so that the request can be sent again.
-//
-// A write that loses its connection and then finds the project missing has an unknown outcome: its first attempt may
-// still arrive after the creation. A handle therefore confirms once that the project exists before it sends a write.
+// Creates a project when a request over HTTP finds it missing, so that the request can be sent again. The addon leaves
+// this to the C library.
 'use strict';
 
 const { KvError } = require('./errors.js');
-const { Op } = require('./protocol.js');
 const { clearTimeout, now, setTimeout } = require('./runtime.js');
 
-/** @type {Set<number>} */
-const READS = new Set([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.TTL, Op.LIST, Op.USAGE]);
 const REPLICA_PAUSE_MS = 50;
 
 const timedOut = () => new KvError('TIMEOUT', 'timed out waiting for the project to be created (create: true); try again', true);
 
 class FirstUse {
-  #isConfirmed = false;
-  #waiting = 0;
   #create;
   #mayLag;
   /** @type {{ done: Promise<unknown>, deadline: number } | undefined} */
@@ -32,34 +25,16 @@ class FirstUse {
   }
 
   /**
-   * Whether a request must wait for the confirmation. Reads wait only to stay behind earlier requests.
-   * @param {number} op
-   */
-  blocks(op) {
-    return this.#waiting > 0 || (!this.#isConfirmed && !READS.has(op));
-  }
-
-  /** @param {() => Promise<unknown>} confirmAndSend */
-  async wait(confirmAndSend) {
-    this.#waiting++;
-    try {
-      await confirmAndSend();
-    } finally {
-      this.#waiting--;
-    }
-  }
-
-  /**
    * Returns the error handler of one request. The handler resolves to the remaining timeout if the request should be
-   * sent again, and otherwise rejects with the request's final error. Without an error, it confirms the project.
+   * sent again, and otherwise rejects with the request's final error.
    * @param {number} timeout
-   * @returns {(error?: KvError) => Promise<number>}
+   * @returns {(error: KvError) => Promise<number>}
    */
   begin(timeout) {
     const deadline = now() + timeout;
     let isCreated = false;
     return async (error) => {
-      if (error && (error.code !== 'AUTH' || error.reason !== 'no_project' || (isCreated && !this.#mayLag))) {
+      if (error.code !== 'AUTH' || error.reason !== 'no_project' || (isCreated && !this.#mayLag)) {
         throw error;
       }
       if (isCreated) {
@@ -68,7 +43,6 @@ class FirstUse {
       while (!isCreated && now() < deadline) {
         isCreated = await this.#awaitCreation(deadline);
       }
-      this.#isConfirmed ||= isCreated;
       const left = Math.floor(deadline - now());
       if (left <= 0) {
         throw timedOut();

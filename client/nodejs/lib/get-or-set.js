@@ -16,6 +16,8 @@ const POLL_MS = 100;
 const POLL_MAX_MS = 500; // used while a watch reports the value
 
 /** @typedef {import('./index.js').CallOptions} CallOptions */
+/** @typedef {import('./running-calls.js').Generation} Generation */
+/** @typedef {{ hasValue: boolean, unstored?: string }} TurnResult */
 
 /**
  * @typedef {object} Link
@@ -30,6 +32,7 @@ const POLL_MAX_MS = 500; // used while a watch reports the value
 /**
  * @typedef {object} Request
  * @property {string} key
+ * @property {Generation} generation
  * @property {() => Promise<string>} load calls the user's function and encodes its result
  * @property {number} ttlMs
  * @property {number} began when the call was made
@@ -42,6 +45,8 @@ class Miss {
   #link;
   #request;
   #deadline;
+  /** @type {string | undefined} */
+  unstored; // the loaded text, if the handle has written the key since this call was made
 
   /**
    * @param {Link} link
@@ -89,7 +94,8 @@ class Miss {
   async fill(endTurn) {
     const lease = await LoadLease.of(this.#link, this.#request.key);
     try {
-      return (await this.#awaitValueOrLease(lease)) ?? (await this.#load(lease, endTurn));
+      const stored = this.#request.generation.isStale ? null : await this.#awaitValueOrLease(lease);
+      return stored ?? (await this.#load(lease, endTurn));
     } finally {
       // The next local caller should find the lease free, but this one must keep to its deadline and signal.
       await this.inTime(lease.release()).catch(() => {});
@@ -140,9 +146,22 @@ class Miss {
    * @param {() => void} endTurn
    */
   async #load(lease, endTurn) {
-    const { load, ttlMs, timeout, signal } = this.#request;
-    lease.keep(Math.max(LOAD_MS, timeout / 2), endTurn);
-    const text = await (timeout > 0 ? this.inTime(load()) : abortable(load(), signal));
+    const { generation, load, ttlMs, timeout, signal } = this.#request;
+    const loadMs = Math.max(LOAD_MS, timeout / 2);
+    // Nobody should wait for a value that will not be stored. Without the lease, only the timer ends a hanging turn.
+    if (generation.isStale) {
+      void lease.release();
+    } else {
+      lease.keep(loadMs, endTurn);
+    }
+    generation.onStale = () => void lease.release();
+    const timer = setTimeout(endTurn, loadMs);
+    timer.unref?.();
+    const text = await (timeout > 0 ? this.inTime(load()) : abortable(load(), signal)).finally(() => clearTimeout(timer));
+    if (generation.isStale) {
+      this.unstored = text;
+      return (await this.read()) ?? text;
+    }
     // A write that starts after the deadline would end with an unknown outcome.
     if (timeout > 0 && now() >= this.#deadline) {
       throw this.#timedOut();
@@ -154,7 +173,7 @@ class Miss {
 // The misses of one kv.
 class Misses {
   #link;
-  /** @type {Map<string, Promise<boolean>>} The turn of each key's first caller resolves to whether it got a value. */
+  /** @type {Map<Generation, Promise<TurnResult>>} The turn of each generation's first caller. */
   #turns = new Map();
 
   /** @param {Link} link */
@@ -168,37 +187,38 @@ class Misses {
    */
   async resolve(request) {
     const miss = new Miss(this.#link, request);
-    for (let turn; (turn = this.#turns.get(request.key));) {
+    for (let turn; (turn = this.#turns.get(request.generation));) {
+      const { hasValue, unstored = null } = await miss.inTime(turn);
       // Each caller reads for itself, because the first one's value may have been deleted before this call was made.
-      const text = (await miss.inTime(turn)) ? await miss.read() : null;
+      const text = hasValue ? (await miss.read()) ?? unstored : null;
       if (text !== null) {
         return text;
       }
     }
-    const endTurn = this.#beginTurn(request.key);
+    const endTurn = this.#beginTurn(request.generation);
     try {
-      const text = await miss.fill(() => endTurn(false));
-      endTurn(true);
+      const text = await miss.fill(() => endTurn({ hasValue: false }));
+      endTurn({ hasValue: true, unstored: miss.unstored });
       return text;
     } finally {
-      endTurn(false);
+      endTurn({ hasValue: false });
     }
   }
 
   /**
    * Returns the function that ends the turn. Only its first call has an effect.
-   * @param {string} key
+   * @param {Generation} generation
    */
-  #beginTurn(key) {
-    /** @type {(hasValue: boolean) => void} */
+  #beginTurn(generation) {
+    /** @type {(result: TurnResult) => void} */
     let settle = () => {};
-    /** @type {Promise<boolean>} */
+    /** @type {Promise<TurnResult>} */
     const turn = new Promise((resolve) => (settle = resolve));
-    this.#turns.set(key, turn);
-    return (/** @type {boolean} */ hasValue) => {
-      if (this.#turns.get(key) === turn) {
-        this.#turns.delete(key);
-        settle(hasValue);
+    this.#turns.set(generation, turn);
+    return (/** @type {TurnResult} */ result) => {
+      if (this.#turns.get(generation) === turn) {
+        this.#turns.delete(generation);
+        settle(result);
       }
     };
   }

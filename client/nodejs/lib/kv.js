@@ -13,10 +13,11 @@ const { LockQueues } = require('./lock-queue.js');
 const { takeLock } = require('./lock.js');
 const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
-const { countPrefix, deletePrefix } = require('./prefix.js');
+const { countPrefix, PrefixDeletion } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
+const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream } = require('./streams.js');
@@ -31,6 +32,12 @@ const RANGE = ['start', 'end', 'reverse'];
 const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
 const WATCH = ['from', 'signal', 'values'];
 const WATCH_KEYS = ['signal'];
+// For each operation on one key, a command that uses the key in the same way.
+const COMMAND_OF = new Map([
+  ...[Op.GET, Op.GET_BYTES, Op.GET_VERSION, Op.HAS, Op.TTL].map((op) => [op, 'GET']),
+  ...[Op.SET, Op.DELETE, Op.INCREMENT, Op.CAS, Op.CAS_DELETE].map((op) => [op, 'SET']),
+  [Op.CLEAR, 'FLUSHDB'],
+]);
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -203,6 +210,7 @@ class Kv {
   #token;
   #lockQueues;
   #misses;
+  #running = new RunningCalls();
   #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
@@ -239,7 +247,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined) {
+      if (options === undefined && this.#running.isIdle) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -253,7 +261,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined) {
+      if (options === undefined && this.#running.isIdle) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -324,6 +332,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => [['MGET', ...checked]]);
       this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
   }
@@ -351,6 +360,7 @@ class Kv {
         all.forEach(([key]) => this.#batch.piece(key));
         all.forEach(([, text]) => this.#batch.piece(text));
       };
+      this.#precede(() => all.map(([key]) => ['SET', key]));
       this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
     });
   }
@@ -371,6 +381,7 @@ class Kv {
         words.forEach((word) => this.#batch.piece(word));
       }
     };
+    this.#precede(() => commands);
     this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
@@ -383,6 +394,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => [['DEL', ...checked]]);
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
   }
@@ -394,7 +406,12 @@ class Kv {
       throw new TypeError('deletePrefix() needs a prefix that is not empty; use clear() to delete all keys');
     }
     const limits = optionsOf(options);
-    return deletePrefix(this.#leading().#streamLink(limits).ask, this.#streamLink(limits).ask, prefix);
+    checkLimits(limits);
+    const leading = this.#leading();
+    const { ask } = this.#streamLink(limits);
+    const deletion = new PrefixDeletion((words) => this.#running.asOwnRequest(() => ask(words)), prefix);
+    const count = deletion.run(leading.#streamLink(limits).ask, leading !== this);
+    return count.finally(this.#running.addDeletion(deletion, prefix));
   }
 
   async count(prefix, options) {
@@ -503,10 +520,15 @@ class Kv {
     const ttlMs = check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
-    const text = (await this.getText(key, { timeout, signal })) ?? (await this.#missesOfKeys().resolve({
-      key, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
-    }));
-    return toJson(text, key);
+    const stored = this.getText(key, { timeout, signal });
+    const generation = this.#running.beginLoad(key);
+    try {
+      return toJson((await stored) ?? (await this.#missesOfKeys().resolve({
+        key, generation, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
+      })), key);
+    } finally {
+      this.#running.endLoad(generation);
+    }
   }
 
   #missesOfKeys() {
@@ -516,7 +538,7 @@ class Kv {
       readMany: leading.getManyText,
       ask: (words, limits) => this.#askNewer(Op.COMMAND, words, limits),
       transact: (commands, limits) => new Promise((resolve, reject) => {
-        this.#transaction(commands, limits, resolve, reject, toAnswers);
+        this.#running.asOwnRequest(() => this.#transaction(commands, limits, resolve, reject, toAnswers));
       }),
       track: (...lease) => this.#batch.trackLock?.(...lease),
       changes: leading.#keyChanges(),
@@ -734,6 +756,7 @@ class Kv {
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
     const pieces = () => words.forEach((word) => this.#batch.piece(word));
+    this.#precede(() => [words]);
     this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
   }
 
@@ -747,10 +770,19 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
+  #precede(commandsOf) {
+    if (!this.#running.isIdle) {
+      this.#running.precede(commandsOf());
+    }
+  }
+
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
+    if (!this.#running.isIdle && COMMAND_OF.has(op)) {
+      this.#running.precede([[COMMAND_OF.get(op), key]]);
+    }
     const batch = this.#batch;
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);

@@ -3,11 +3,15 @@
 // They use BROWSE because, unlike SCAN, it returns a key that exists throughout exactly once, even across a failover.
 'use strict';
 
-const { toText } = require('./bytes.js');
-const { KvError } = require('./errors.js');
+const { byteLength, equal, fromText, toText } = require('./bytes.js');
+const { errorFor, KvError } = require('./errors.js');
 const { isHidden } = require('./internal-keys.js');
+const { KEY_MAX } = require('./protocol.js');
+const { shortKey } = require('./short-key.js');
 
 const PAGE = 1000;
+const EARLY_SIZE_MAX = 64 * 1024 * 1024; // of the keys that one deletion remembers
+const ENTRY_SIZE = 64;
 
 /** @typedef {(words: (string | Uint8Array)[]) => Promise<any>} Ask runs a command whose reply has bytes for strings */
 
@@ -44,27 +48,95 @@ async function countPrefix(browse, prefix) {
   return count;
 }
 
-/**
- * Resolves to the number of deleted keys.
- * @param {Ask} browse must read at the leader, because a replica may lack some of the keys
- * @param {Ask} write
- * @param {string} prefix
- */
-async function deletePrefix(browse, write, prefix) {
-  let count = 0;
-  try {
-    await forEachPage(browse, prefix, async (keys) => {
-      count += keys.length === 0 ? 0 : await write(['DEL', ...keys]);
-    });
-  } catch (error) {
-    if (count === 0 || !(error instanceof KvError)) {
+// One call of deletePrefix().
+//
+// Later calls of the same kv must take effect after it, but waiting for a long deletion would make them time out.
+// Instead, a key is deleted ahead of the first later request that names it, and the pages then skip that key.
+class PrefixDeletion {
+  #write;
+  #prefix;
+  #count = 0;
+  /** @type {Set<string>} */
+  #early = new Set(); // the keys that were deleted ahead of their page
+  #earlySize = 0;
+  /** @type {Set<Promise<unknown>>} */
+  #pending = new Set();
+  /** @type {any[]} */
+  #errors = [];
+  #isOver = false;
+
+  /**
+   * @param {Ask} write
+   * @param {string} prefix
+   */
+  constructor(write, prefix) {
+    this.#write = write;
+    this.#prefix = prefix;
+  }
+
+  /**
+   * Must be called before each later request is sent.
+   * @param {unknown[]} words its keys
+   */
+  precede(words) {
+    const keys = [];
+    for (const word of this.#isOver ? [] : words) {
+      if (typeof word === 'string' && word.startsWith(this.#prefix) && !this.#early.has(shortKey(word)) && byteLength(word) <= KEY_MAX) {
+        keys.push(word);
+      }
+    }
+    const size = keys.reduce((sum, key) => sum + key.length + ENTRY_SIZE, this.#earlySize);
+    if (size > EARLY_SIZE_MAX) {
+      throw errorFor('BUSY', 'too many calls have used the keys of a deletePrefix() that is still running; await it first');
+    }
+    this.#earlySize = size;
+    keys.forEach((key) => this.#early.add(shortKey(key)));
+    if (keys.length > 0) {
+      /** @type {Promise<unknown>} */
+      const deleted = this.#delete(keys).catch((error) => this.#errors.push(error)).then(() => this.#pending.delete(deleted));
+      this.#pending.add(deleted);
+    }
+  }
+
+  /** @param {(string | Uint8Array)[]} keys */
+  async #delete(keys) {
+    const count = keys.length === 0 ? 0 : await this.#write(['DEL', ...keys]);
+    this.#count += count;
+  }
+
+  /** @param {Uint8Array} key */
+  #isEarly(key) {
+    // Bytes that are not UTF-8 can decode to the text of another key.
+    return this.#early.size > 0 && this.#early.has(shortKey(toText(key))) && equal(key, fromText(toText(key)));
+  }
+
+  /**
+   * Resolves to the number of deleted keys.
+   * @param {Ask} browse must read at the leader, because a replica may lack some of the keys
+   * @param {boolean} isOtherHandle whether `browse` belongs to another handle, and so ignores the earlier writes
+   */
+  async run(browse, isOtherHandle) {
+    try {
+      if (isOtherHandle) {
+        await this.#write(['BROWSE', this.#prefix, 'FROM', '', 'COUNT', '1']);
+      }
+      await forEachPage(browse, this.#prefix, (keys) => this.#delete(keys.filter((key) => !this.#isEarly(key))));
+    } catch (error) {
+      this.#errors.push(error);
+    }
+    this.#isOver = true;
+    await Promise.all(this.#pending);
+    if (this.#errors.length === 0) {
+      return this.#count;
+    }
+    const error = this.#errors.find((each) => each?.outcome === 'unknown') ?? this.#errors[0];
+    if (this.#count === 0 || !(error instanceof KvError)) {
       throw error;
     }
     // The outcome 'not-done' would promise that the call had no effect.
-    const message = `${error.message} (deletePrefix() had already deleted ${count} keys)`;
+    const message = `${error.message} (deletePrefix() had already deleted ${this.#count} of the keys)`;
     throw Object.assign(new KvError(error.code, message, error.retryable), { cause: error, outcome: 'unknown', reason: error.reason });
   }
-  return count;
 }
 
-module.exports = { countPrefix, deletePrefix };
+module.exports = { countPrefix, PrefixDeletion };

@@ -3,7 +3,6 @@
 
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
-const { FirstUse } = require('./first-use.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
 const { Projects } = require('./projects.js');
@@ -22,13 +21,6 @@ const EVENTS = new Map([
   [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],
   [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
 ]);
-
-const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.usage(name, { timeout }).catch((error) => {
-  if (error.reason !== 'no_project') {
-    throw error;
-  }
-  return projects.create(name, { timeout });
-}), mayLag);
 
 // The base class is a parameter because some runtimes have no EventEmitter.
 const defineStore = (Emitter) => class Store extends Emitter {
@@ -89,10 +81,9 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw errorOf(4);
     }
     const isLeading = consistency === 'linearizable';
-    const firstUse = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
     const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
-    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, firstUse }, makeKv);
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
       this.#dropped.register(kv, identity);

@@ -2,6 +2,8 @@
 // share them. Turns only save work; correctness rests on the version check.
 'use strict';
 
+const { shortKey } = require('./short-key.js');
+
 // A function that takes longer loses its turn, because it may be waiting for an update that is queued behind it.
 const PATIENCE_MS = 250;
 
@@ -15,7 +17,7 @@ const queuesByLink = new WeakMap();
  * project of the same name, cannot delay those that may write.
  * @type {(project: string, key: string, token?: string) => string}
  */
-const queueId = (project, key, token = '') => JSON.stringify([project, token, key]);
+const queueId = (project, key, token = '') => JSON.stringify([project, token, shortKey(key)]);
 
 /** @type {(link: object, id: string) => boolean} */
 const hasQueue = (link, id) => queuesByLink.get(link)?.has(id) ?? false;

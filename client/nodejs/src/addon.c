@@ -554,13 +554,14 @@ static napi_value number_or_error(napi_env env, uint32_t number, int error) {
     return result;
 }
 
-/* projectOpen(store, name, token or "", level, maxStale) returns a project number or a negated
- * error code. */
+/* projectOpen(store, name, token or "", level, maxStale, create) returns a project number or a
+ * negated error code. */
 static napi_value addon_project_open(napi_env env, napi_callback_info info) {
-    napi_value arguments[5];
-    struct store *store = arguments_of(env, info, 5, arguments);
+    napi_value arguments[6];
+    struct store *store = arguments_of(env, info, 6, arguments);
     if (store == NULL)
         return NULL;
+    bool creates;
     char name[1024], token[1024];
     size_t name_size, token_size;
     uint32_t level, max_stale_ms;
@@ -568,6 +569,7 @@ static napi_value addon_project_open(napi_env env, napi_callback_info info) {
     TRY(napi_get_value_string_utf8(env, arguments[2], token, sizeof token, &token_size));
     TRY(napi_get_value_uint32(env, arguments[3], &level));
     TRY(napi_get_value_uint32(env, arguments[4], &max_stale_ms));
+    TRY(napi_get_value_bool(env, arguments[5], &creates));
     if (store->state != OPEN)
         return number_or_error(env, 0, IKV_ERR_CLOSED);
     if (name_size + 1 == sizeof name || token_size + 1 == sizeof token || name_size == 0 ||
@@ -578,9 +580,14 @@ static napi_value addon_project_open(napi_env env, napi_callback_info info) {
         return number_or_error(env, 0, IKV_ERR_NOMEM);
     int error = ikv_project_open(store->client, name, token_size > 0 ? token : NULL,
                                  (enum ikv_level)level, max_stale_ms, &store->projects[number]);
-    if (error != IKV_OK)
+    if (error == IKV_OK)
+        error = ikv_project_keep_order(store->projects[number]);
+    if (error == IKV_OK && creates)
+        error = ikv_project_create_on_use(store->projects[number]);
+    if (error != IKV_OK) {
+        ikv_project_close(store->projects[number]);
         store->projects[number] = NULL;
-    else
+    } else
         environment_of(env)->n_projects++;
     return number_or_error(env, number, error);
 }

@@ -68,15 +68,31 @@ for (const [name, fault] of Object.entries(FAULTS)) {
 }
 
 test('a repeated transaction does not overwrite a later write', async () => {
-  const kv = fresh({ fetch: failOnce('MULTI', () => kv.set('a', 'later').then(lose)) });
+  const kv = fresh({ fetch: failOnce('MULTI', () => platform.project(kv.name).set('a', 'later').then(lose)) });
+  await platform.projects.create(kv.name);
   await kv.setMany([['a', 'first', 3600000]]);
   assert.equal(await kv.get('a'), 'later');
 });
 
+test('create: true sends nothing for a project that exists', async () => {
+  const bodies = [];
+  const kv = fresh({ fetch: (url, init) => bodies.push(init.body) && fetch(url, init) });
+  await platform.projects.create(kv.name);
+  await kv.set('a', 1);
+  assert.deepEqual(bodies.map((body) => JSON.parse(body).map((words) => words.at(-3))), [['OPEN'], ['SET']]);
+});
+
+test('a write applies once if the reply that its project is missing is lost', async () => {
+  const kv = fresh({ fetch: failOnce('INCRBY', lose) });
+  assert.deepEqual([await kv.incr('n'), await kv.incr('n')], [1, 2]);
+});
+
 test('a write that cannot be repeated safely has an unknown outcome', async () => {
   const script = fresh({ fetch: failOnce('EVAL', lose) });
+  await platform.projects.create(script.name);
   await assert.rejects(script.command(['EVAL', "return redis.call('INCR', KEYS[1])", 1, 'n']), UNKNOWN);
   const plain = fresh({ fetch: failOnce('INCRBY', lose), exactlyOnce: false });
+  await platform.projects.create(plain.name);
   await assert.rejects(plain.incr('n'), UNKNOWN);
   assert.deepEqual([await script.get('n'), await plain.get('n')], [1, 1]);
 });

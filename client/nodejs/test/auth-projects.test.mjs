@@ -168,59 +168,20 @@ test('any kind of call creates the project on first use, also after a deletion',
   assert.equal(await platform.project(projectName(), { create: true, consistency: 'eventual' }).get('a'), null);
 });
 
-test('a call that ends while its project is being created is not sent again', async () => {
-  const store = await open(PLATFORM);
-  const abort = new AbortController();
-  const create = store.projects.create.bind(store.projects);
-  const kv = store.project(projectName(), { create: true });
-  store.projects.create = (...call) => create(...call).finally(() => abort.abort());
-  await assert.rejects(kv.set('a', 1, null, { signal: abort.signal }), { name: 'AbortError' });
-  await kv.set('b', 1);
-  assert.equal(await kv.incr('a'), 1);
-  store.projects.create = (...call) => create(...call).finally(() => store.close());
-  await assert.rejects(store.project(projectName(), { create: true }).set('a', 1), { code: 'CLOSED', outcome: 'not-done' });
-});
-
-test('first writes wait in order until the project is confirmed, once', async () => {
-  const store = await open(PLATFORM);
-  const name = projectName();
-  await projects.create(name);
-  const usage = store.projects.usage.bind(store.projects);
-  const seen = [];
-  store.projects.usage = async (...call) => {
-    seen.push(await platform.project(name).get('n'));
-    return usage(...call);
-  };
-  const kv = store.project(name, { create: true });
-  assert.deepEqual(await Promise.all([kv.incr('n'), kv.incr('n'), kv.incr('n')]), [1, 2, 3]);
-  assert.equal(await kv.incr('n'), 4);
-  assert.deepEqual(seen, [null]);
-});
-
-test('reads need no confirmation, and the calls that wait for one are limited', async () => {
-  const store = await open(PLATFORM);
-  const name = projectName();
-  await projects.create(name);
-  store.projects.usage = () => Promise.reject(Object.assign(new Error('no leader'), { code: 'NO_LEADER' }));
-  const kv = store.project(name, { create: true });
-  assert.deepEqual([await kv.has('a'), await kv.getMany(['a'])], [false, [null]]);
-  const value = 'x'.repeat(60 * 1024 * 1024);
-  const other = store.project(projectName(), { create: true }); // the limit applies to the whole store
-  const codes = await Promise.all([kv, kv, kv, other, other].map((handle) => handle.set('a', value).catch((error) => error.code)));
-  assert.deepEqual(codes, [...Array(4).fill('NO_LEADER'), 'BUSY']);
+test('calls keep their order while their project is being created', async () => {
+  const kv = platform.project(projectName(), { create: true });
+  const large = 'x'.repeat(300000);
+  const calls = [kv.get('n'), kv.set('n', large), kv.atomic().delete('n').commit().then(({ ok }) => ok), kv.incr('n'), kv.get('n')];
+  assert.deepEqual(await Promise.all(calls), [null, undefined, true, 1, 1]);
 });
 
 test('concurrent first calls take effect once while the leader is killed', async () => {
   const stores = [await open(PLATFORM), await open(PLATFORM)];
   const names = Array.from({ length: 20 }, projectName);
   const victim = await leader();
-  const create = stores[0].projects.create.bind(stores[0].projects);
-  let killed;
-  stores[0].projects.create = (...call) => {
-    killed ??= new Promise((resolve) => setImmediate(resolve)).then(() => kill(victim));
-    return create(...call);
-  };
+  // The stores have a session, so their first writes leave before the projects exist.
+  await Promise.all(stores.map((store) => store.project(projectName(), { create: true }).set('a', 1)));
+  setTimeout(() => kill(victim), 1);
   await Promise.all(names.flatMap((name) => [...stores, ...stores].map((store) => store.project(name, { create: true }).incr('n'))));
-  await killed;
   assert.deepEqual(await Promise.all(names.map((name) => platform.project(name).get('n'))), names.map(() => 4));
 });

@@ -30,3 +30,19 @@ TEST(the_nodejs_package_has_every_command) {
                      buffer_slice(&rows));
     buffer_free(&rows);
 }
+
+TEST(the_nodejs_package_has_the_key_positions_of_every_command) {
+    struct buffer rows = {0};
+    const struct verb *commands = verb_table();
+    for (size_t i = 0; i < VERB_COUNT; i++) {
+        const struct key_positions *keys = &commands[i].keys;
+        const char *quote = strchr(commands[i].name, '|') != NULL ? "'" : "";
+        if (keys->first > 0 || keys->numkeys > 0 || keys->streams > 0) {
+            buffer_printf(&rows, "  %s%s%s: [%d, %d, %d, %d, %d],\n", quote, commands[i].name,
+                          quote, keys->first, keys->last, keys->step, keys->numkeys, keys->streams);
+        }
+    }
+    docs_check_table("../client/nodejs/lib/command-keys.js", "\n  // By name.\n",
+                     buffer_slice(&rows));
+    buffer_free(&rows);
+}

@@ -11,7 +11,7 @@ import { getOrSet } from './get-or-set.mjs';
 import { keys } from './keys.mjs';
 import { locks } from './locks.mjs';
 import { options } from './options.mjs';
-import { prefixes } from './prefixes.mjs';
+import { prefixes, prefixOrder } from './prefixes.mjs';
 import { queues } from './queues.mjs';
 import { rich } from './rich.mjs';
 import { signatures } from './signatures.mjs';
@@ -21,7 +21,7 @@ import { watches } from './watches.mjs';
 
 export function suite(target, { withLargeValues = true } = {}) {
   const large = withLargeValues ? [values, streams] : [];
-  for (const part of [keys, ...large, rich, expiry, changes, counters, prefixes, getOrSet, atomic, locks, queues, watches, commands, options, signatures]) {
+  for (const part of [keys, ...large, rich, expiry, changes, counters, prefixes, prefixOrder, getOrSet, atomic, locks, queues, watches, commands, options, signatures]) {
     part(target);
   }
 }

@@ -10,7 +10,7 @@ const FLAGS = ['NX', 'XX', 'GET', 'KEEPTTL', 'xx', 'GT', 'LT', 'NONSENSE'];
 const TIMES = [['EX', 1000], ['px', 1000000], ['PXAT', 4e12], ['EXAT', 1], ['PX', 0], ['EX', 'x'], ['PX'], ['PERSIST']];
 
 // Park and Miller's generator.
-function generator(seed) {
+export function generator(seed) {
   let state = (seed % 2147483646) + 1;
   const next = () => (state = (state * 48271) % 2147483647);
   return { chance: (n) => next() % n === 0, of: (list) => list[next() % list.length] };

@@ -68,6 +68,42 @@ export function getOrSet({ fresh }) {
     assert.equal((await kv.usage()).keys, 1);
   });
 
+  test('a write or a deletion by the same kv keeps a running load from being stored or shared', async () => {
+    const kv = await fresh();
+    const removals = [
+      () => kv.delete('key'), () => kv.deleteMany(['a', 'key']), () => kv.clear(), () => kv.deletePrefix('k'),
+      () => kv.command(['UNLINK', 'key']), () => kv.atomic().delete('key').commit(), () => kv.set('key', 1, null, { expiresAt: 1 }),
+    ];
+    for (const remove of removals) {
+      const loader = slowLoader();
+      const old = kv.getOrSet('key', loader.load);
+      await loader.started;
+      await remove();
+      assert.equal(await kv.getOrSet('key', () => 'new', null, { timeout: 2000 }), 'new', `${remove}`);
+      await kv.delete('key');
+      loader.finish('old');
+      assert.deepEqual([await old, await kv.has('key')], ['old', false], `${remove}`);
+    }
+  });
+
+  test('the calls before an unawaited delete share one load and store nothing', async () => {
+    const kv = await fresh();
+    const loader = slowLoader();
+    let loads = 0;
+    const calls = [1, 2, 3].map(() => kv.getOrSet('key', () => ++loads && loader.load()));
+    await Promise.all([kv.delete('key'), loader.started]);
+    await kv.set('other', 1);
+    loader.finish('old');
+    assert.deepEqual([await Promise.all(calls), loads, (await kv.usage()).keys], [['old', 'old', 'old'], 1, 1]);
+  });
+
+  test('reads, other keys and earlier deletions do not keep a value from being stored', async () => {
+    const kv = await fresh();
+    const load = () => Promise.all([kv.get('key'), kv.delete('key2'), kv.deletePrefix('other')]).then(() => 1);
+    await Promise.all([kv.delete('key'), kv.deletePrefix('k'), kv.getOrSet('key', load)]);
+    assert.equal(await kv.get('key'), 1);
+  });
+
   test('a timeout or a signal ends the wait and the load', async () => {
     const kv = await fresh();
     const [loader, controller] = [slowLoader(), new AbortController()];

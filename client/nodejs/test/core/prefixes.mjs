@@ -41,3 +41,15 @@ export function prefixes({ fresh, later }) {
     assert.equal(await kv.count(), 1);
   });
 }
+
+// This needs feature level 8, and in a guest also a host that orders calls.
+export function prefixOrder({ fresh }) {
+  test('calls that follow an unawaited deletePrefix take effect after it', async () => {
+    const kv = await fresh();
+    await kv.setMany(numbered('a', 1100));
+    const deleted = kv.deletePrefix('a');
+    const later = await Promise.all([kv.set('a999', 'new'), kv.get('a998'), kv.incr('a997'), kv.set('a-', 1)]);
+    assert.deepEqual([await deleted, later], [1100, [undefined, null, 1, undefined]]);
+    assert.deepEqual(await collect(kv.list('', { start: '', values: true })), [['a-', 1], ['a997', 1], ['a999', 'new']]);
+  });
+}

@@ -1,6 +1,7 @@
 // The transport over HTTP with invalid options and with responses that no healthy node sends.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { eventParser } from '../../lib/fetch-watch.js';
 import { connect, createStore } from '../../lib/fetch.mjs';
 import { parseReplies } from '../../lib/resp.js';
@@ -37,6 +38,17 @@ test('a call with a short timeout makes the store leave a silent node', async ()
   const store = storeWith((url, init) => (url === 'http://b.invalid/kv/pipeline' ? new Response('+PONG\r\n') : silence(init)), { stallTimeout: 3600000 });
   await assert.rejects(store.ping({ timeout: 5 }), { code: 'TIMEOUT' });
   await store.ping();
+});
+
+test('uploads that share a slow link get more time than one alone', async () => {
+  let requests = 0;
+  const store = storeWith(async (_, { body, signal }) => {
+    requests += body.includes('"SET"') ? 1 : 0;
+    await sleep(body.includes('"SET"') ? 300 : 0, undefined, { signal });
+    return new Response('+OK\r\n');
+  }, { stallTimeout: 100 });
+  await Promise.all(Array.from({ length: 100 }, (_, i) => store.project(`p${i}`).set('a', 'x'.repeat(50000))));
+  assert.equal(requests, 100);
 });
 
 test('the first write after a suspension does not use a session that may have expired', async (context) => {

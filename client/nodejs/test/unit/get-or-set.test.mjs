@@ -56,6 +56,11 @@ test('waiters outlast a slow loader, and are woken without a timer', async (cont
   assert.deepEqual(calls, Array(6).fill({ result: 'once' }));
 });
 
+test('a loader returns the value that another handle has stored meanwhile', async (context) => {
+  const [first, second] = await sandboxes(context, 2);
+  assert.equal(await first.kv.getOrSet('key', () => second.kv.set('key', 'newer').then(() => 'older')), 'newer');
+});
+
 test('a sandbox without watches and locks polls', async (context) => {
   const [first, second] = await sandboxes(context, 2, createMemoryKv(), { maxWatches: 0, maxLocks: 0 });
   const loader = slowLoader();

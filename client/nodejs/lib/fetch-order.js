@@ -1,0 +1,274 @@
+// Makes the calls of one kv over HTTP take effect in the order in which they were made, wherever they share a key and
+// one of them writes. client/src/order.h explains the method.
+//
+// Concurrent HTTP requests arrive in any order. A call therefore waits for the replies to its predecessors, unless it
+// can leave in the same request as they do. It then names them with ONCE ... AFTER, in case one of them is refused.
+'use strict';
+
+const { footprintOf, textOf } = require('./footprint.js');
+const { KEPT, shortKey } = require('./short-key.js');
+
+const PREDECESSORS_MAX = 64; // the server's limit
+const LOGGED_READ_BYTES_MAX = 1024 * 1024; // The session stores the results, and has room for 4 MiB.
+const READ_BYTES_FIRST = 32 * 1024;
+const READ_BYTES_MIN = 256;
+const SCRIPTS = new Set(['eval', 'evalsha']);
+const UNLOGGED_READS = /^(elements|eval_ro|evalsha_ro|xread|.*\|.*)$/; // See verb_is_keyed_read() in the server.
+
+/** @typedef {import('./fetch-call.js').Call} Call */
+/** @typedef {{ id: string, last: Claim | undefined, lastWrite: number }} Queue */
+/** @typedef {{ place: Place, queue: Queue, previous: Claim | undefined, next: Claim | undefined }} Claim */
+
+/** @type {(reply: any) => number} */
+const sizeOf = (reply) => (Array.isArray(reply) ? reply.reduce((sum, each) => sum + sizeOf(each), 0) : 8 + (reply?.length ?? 0));
+
+// A call's position among the incomplete calls of its kv.
+class Place {
+  /** @type {Claim[]} */
+  claims = [];
+  /** @type {Place | undefined} */
+  previous; // in the order of all calls except scans
+  /** @type {Place | undefined} */
+  next;
+  /** @type {Place | undefined} */
+  clear; // the latest clear() that was incomplete when the call was made
+  /** @type {string | undefined} */
+  prefix; // of a scan
+  /** @type {(() => void)[]} */
+  waiters = []; // called when the call joins a request, or completes
+  /** @type {object | undefined} */
+  batch; // the latest request that the call has joined
+  clears = false;
+  isScript = false;
+  mayBeLogged = false; // It is a read that ONCE ... AFTER can run.
+  isOver = false;
+
+  /**
+   * @param {Call} call
+   * @param {number} position
+   */
+  constructor(call, position) {
+    this.call = call;
+    this.position = position;
+    this.isExclusive = call.kind !== 'read'; // This also becomes true for a read that goes through the log.
+  }
+
+  wake() {
+    if (this.waiters.length > 0) {
+      this.waiters.splice(0).forEach((waiter) => waiter());
+    }
+  }
+}
+
+class CallOrder {
+  /** @type {Map<string, Queue>} */
+  #queues = new Map();
+  /** @type {Place | undefined} */
+  #last;
+  /** @type {Place | undefined} */
+  #lastClear;
+  #count = 0;
+  #readBytes = READ_BYTES_FIRST;
+
+  /**
+   * Registers a new call, unless it uses no keys. Returns whether an incomplete call has one of its keys.
+   * @param {Call} call
+   * @param {(string | Uint8Array)[][]} commands
+   */
+  add(call, commands) {
+    const { uses, clears, prefix } = footprintOf(commands);
+    if (uses.length === 0 && !clears && prefix === undefined) {
+      return false;
+    }
+    const place = new Place(call, ++this.#count);
+    call.place = place;
+    place.clear = this.#lastClear;
+    if (uses.length === 0 && !clears) {
+      place.prefix = prefix?.slice(0, KEPT);
+      return this.blockerOf(call) !== undefined;
+    }
+    place.clears = clears;
+    if (!clears && !call.isTransaction) {
+      place.isScript = SCRIPTS.has(uses[0].by);
+      place.mayBeLogged = call.kind === 'read' && !UNLOGGED_READS.test(uses[0].by);
+    }
+    place.previous = this.#last;
+    if (this.#last !== undefined) {
+      this.#last.next = place;
+    }
+    this.#last = place;
+    this.#lastClear = clears ? place : this.#lastClear;
+    uses.forEach(({ key }) => this.#claim(place, shortKey(textOf(key))));
+    return place.clear !== undefined || (clears && place.previous !== undefined) ||
+      place.claims.some(({ previous, queue }) => previous !== undefined && queue.lastWrite > 0);
+  }
+
+  /**
+   * @param {Place} place
+   * @param {string} id
+   */
+  #claim(place, id) {
+    const queue = this.#queues.get(id) ?? { id, last: undefined, lastWrite: 0 };
+    if (queue.last?.place === place) {
+      return;
+    }
+    /** @type {Claim} */
+    const claim = { place, queue, previous: queue.last, next: undefined };
+    if (queue.last === undefined) {
+      this.#queues.set(id, queue);
+    } else {
+      queue.last.next = claim;
+    }
+    queue.last = claim;
+    queue.lastWrite = place.isExclusive ? place.position : queue.lastWrite;
+    place.claims.push(claim);
+  }
+
+  /**
+   * @param {Call} call one that has ended
+   * @param {unknown} reply
+   */
+  remove({ place, kind }, reply) {
+    if (place === undefined || place.isOver) {
+      return;
+    }
+    for (const { queue, previous, next } of place.claims) {
+      if (previous !== undefined) {
+        previous.next = next;
+      }
+      if (next !== undefined) {
+        next.previous = previous;
+      } else if ((queue.last = previous) === undefined) {
+        this.#queues.delete(queue.id);
+      }
+    }
+    if (place.previous !== undefined) {
+      place.previous.next = place.next;
+    }
+    if (place.next !== undefined) {
+      place.next.previous = place.previous;
+    }
+    this.#last = this.#last === place ? place.previous : this.#last;
+    place.clear = incompleteClear(place);
+    this.#lastClear = this.#lastClear === place ? place.clear : this.#lastClear;
+    if (kind === 'read' && reply !== undefined && isBeforeWrite(place)) {
+      this.#readBytes = Math.max(READ_BYTES_MIN + sizeOf(reply), this.#readBytes * 7 / 8);
+    }
+    Object.assign(place, { isOver: true, claims: [], previous: undefined, next: undefined }).wake();
+  }
+
+  /**
+   * Whether the call is a script that needs a sequence number, so that it can follow other calls and be followed.
+   * @param {Call} call
+   */
+  isScriptInChain({ place, kind }) {
+    return kind === 'action' && place !== undefined && place.isScript && place.claims.some(({ previous }) => previous !== undefined);
+  }
+
+  /**
+   * Returns the call that a clear() or a scan waits for, or the clear() that another call waits for.
+   * @param {Call} call
+   */
+  blockerOf({ place }) {
+    if (place === undefined || place.clears) {
+      return place?.previous;
+    }
+    const { prefix, position } = place;
+    let blocker = (place.clear = incompleteClear(place));
+    for (let other = this.#last; prefix !== undefined && blocker === undefined && other !== undefined; other = other.previous) {
+      const writes = other.position < position && other.isExclusive && other.claims.some(({ queue }) => queue.id.startsWith(prefix));
+      blocker = writes ? other : undefined;
+    }
+    return blocker;
+  }
+
+  /**
+   * Returns the call that has to make progress first, or else the predecessors that `call` must name in `batch`.
+   * @param {Call} call
+   * @param {{ loggedReads: number }} batch
+   * @param {boolean} hasAfter whether the cluster is known to support AFTER
+   * @returns {Place | Place[]}
+   */
+  examine(call, batch, hasAfter) {
+    const { place } = call;
+    const blocker = this.blockerOf(call);
+    if (place === undefined || blocker !== undefined) {
+      return blocker ?? [];
+    }
+    // A read that has been sent had no write before it, so the next read has none either.
+    const first = place.claims.find(({ previous }) =>
+      previous !== undefined && (place.isExclusive || previous.place.isExclusive || previous.place.batch === undefined))?.previous?.place;
+    if (first === undefined) {
+      return [];
+    }
+    const isNumbered = call.once !== undefined && !call.omitsNumber;
+    const mayGetNumber = place.mayBeLogged && place.batch === undefined && isBeforeWrite(place) &&
+      batch.loggedReads + 1 <= LOGGED_READ_BYTES_MAX / this.#readBytes;
+    if (!hasAfter || !(isNumbered || mayGetNumber)) {
+      return first;
+    }
+    const session = call.once?.session ?? first.call.once?.session;
+    const named = new Set();
+    for (const other of place.claims.flatMap(({ previous }) => previous?.place ?? [])) {
+      const { once, omitsNumber } = other.call;
+      // A call that has been sent keeps its number, and the numbers must ascend.
+      const isLower = place.batch === undefined || (once?.sequence ?? 0) < (call.once?.sequence ?? 0);
+      if (other.batch !== batch || once === undefined || omitsNumber || once.session !== session || !isLower ||
+        named.add(other).size > PREDECESSORS_MAX) {
+        return other;
+      }
+    }
+    return [...named];
+  }
+
+  /**
+   * Takes back the number of a call that waits for its first attempt, and gives it another when it joins a request.
+   * Otherwise DONE could not pass the calls ahead of it, and their results would fill the session.
+   * @param {Call} call
+   */
+  postpone({ once, place }) {
+    if (once !== undefined && place?.batch === undefined) {
+      once.session.release(once.sequence);
+      once.sequence = 0;
+    }
+  }
+
+  /**
+   * Lets the call join the request, after examine() has returned these predecessors.
+   * @param {Call} call
+   * @param {{ loggedReads: number }} batch
+   * @param {Place[]} predecessors
+   */
+  join(call, batch, predecessors) {
+    const { place } = call;
+    if (place === undefined) {
+      return;
+    }
+    call.after = predecessors.map((other) => other.call.once?.sequence ?? 0);
+    const session = call.once?.session ?? predecessors[0]?.call.once?.session;
+    if (session !== undefined && (call.once?.sequence ?? 0) <= Math.max(0, ...call.after)) {
+      call.releaseNumber();
+      call.once = { session, sequence: session.take() };
+      place.isExclusive = true;
+    }
+    // A retried read that no longer follows a write should not depend on what writes need.
+    call.omitsNumber ||= call.isLoggedRead && predecessors.length === 0 && !call.mayHaveRun;
+    batch.loggedReads += call.isLoggedRead ? 1 : 0;
+    place.batch = batch;
+    place.wake();
+  }
+}
+
+/** @param {Place} place */
+function incompleteClear(place) {
+  let { clear } = place;
+  while (clear?.isOver) {
+    clear = clear.clear;
+  }
+  return clear;
+}
+
+/** @type {(place: Place) => boolean} */
+const isBeforeWrite = ({ claims, position }) => claims.some(({ queue }) => queue.lastWrite > position);
+
+module.exports = { CallOrder, Place };

@@ -1,0 +1,168 @@
+// The calls of one handle on one key take effect in order, on every transport.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { MessageChannel } from 'node:worker_threads';
+import { connectGuest } from 'invoke-kv/guest';
+import { serveKv } from 'invoke-kv/host';
+import { urls } from './lib/over-fetch.mjs';
+import { kill, leader, open, projectName, restart, until } from './lib/store.mjs';
+
+const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM ?? '', timeout: 30000 };
+const LARGE = 'x'.repeat(300000);
+const addon = await open(PLATFORM);
+const http = await open({ ...PLATFORM, nodes: urls() });
+const times = (length, make) => Array.from({ length }, (_, i) => make(i));
+
+// Returns a handle of the project on each transport, with the keys that it uses.
+async function handlesOf(context, name) {
+  const options = { create: true };
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  serveKv(addon.project(name, options), port1);
+  const handles = [addon.project(name, options), http.project(name, options), await connectGuest(port2)];
+  return handles.map((kv, i) => ({ kv, key: `key${i}` }));
+}
+
+// Each kind of call takes its own path through the server.
+const COUNTS = [
+  (kv, key) => kv.incr(key),
+  (kv, key) => kv.incr(key, 1, 3600000),
+  (kv, key) => kv.atomic().sum(key, 1).get(key).commit().then(({ entries }) => entries.get(key)?.value),
+  (kv, key) => kv.command(['EVAL', "return redis.call('INCR', KEYS[1])", 1, key]),
+];
+const count = (kv, key, i) => COUNTS[i % COUNTS.length](kv, key);
+
+const CALLS = [
+  ...COUNTS,
+  (kv, key, _, n) => kv.set(key, n),
+  (kv, key, other, n) => kv.setMany({ [key]: n, [other]: n }),
+  (kv, key, other, n) => kv.setMany({ [key]: n, [`${other}:large`]: n % 8 === 0 ? LARGE : '' }),
+  (kv, key, other) => kv.atomic().set(other, 1, 3600000).sum(key, 2).commit().then(({ ok }) => ok),
+  (kv, key) => kv.delete(key),
+  (kv, key) => kv.get(key),
+  (kv, key) => kv.get(key),
+  (kv, key) => kv.has(key),
+  (kv, key, other) => kv.getMany([key, other]),
+  (kv, key) => kv.command(['HGETALL', key]).catch(({ code }) => code),
+  (kv, key) => kv.command(['EVAL', "return redis.call('GET', KEYS[1])", 1, key]),
+  (kv, key) => kv.command(['EVAL_RO', "return redis.call('GET', KEYS[1])", 1, key]),
+  (kv, key) => kv.command(['SET', key, 1, 'NONSENSE']).catch(({ code }) => code),
+];
+
+// Compares the results of unawaited calls with those of the same calls when each is awaited.
+async function compareWithAwaited(kv, prefix, seed, length, reference = kv) {
+  const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
+  const keys = times(3, (i) => `${prefix}:${i}`);
+  const calls = times(length, (n) => [CALLS[below(CALLS.length)], keys[below(3)], keys[below(3)], n]);
+  calls.push([(each) => each.getMany(keys)], [(each) => each.deleteMany(keys)]);
+  const expected = [];
+  for (const [call, ...args] of calls) {
+    expected.push(await call(reference, ...args));
+  }
+  assert.deepEqual(await Promise.all(calls.map(([call, ...args]) => call(kv, ...args))), expected, prefix);
+}
+
+test('random unawaited calls have the results of awaited ones', async (context) => {
+  const name = projectName();
+  const session = { create: true, consistency: 'session' };
+  const handles = [...await handlesOf(context, name), { kv: addon.project(name, session), key: 'a' }, { kv: http.project(name, session), key: 'b' }];
+  await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, key, i + 1, 200)));
+});
+
+test('reads of a large value between its writes see the preceding write', async (context) => {
+  for (const { kv, key } of await handlesOf(context, projectName())) {
+    const reads = times(60, (i) => Promise.all([kv.set(key, String(i).padEnd(200000)), kv.get(key).then(Number)]).then(([, n]) => n));
+    assert.deepEqual(await Promise.all(reads), times(60, (i) => i));
+  }
+});
+
+test('calls keep their order when their results fill the session of another project', async () => {
+  const store = await open(PLATFORM);
+  const [opener, kv] = times(2, () => store.project(projectName(), { create: true }));
+  await opener.set('key', 0);
+  await kv.set('key', 0);
+  await sleep(1100); // The client does not replace a younger session.
+  const swaps = times(150, (i) => kv.command(['GETSET', 'key', String(i + 1).padEnd(200000)]).then(Number));
+  assert.deepEqual(await Promise.all(swaps), times(150, (i) => i));
+});
+
+test('a version that is read between two writes is not that of the later one', async (context) => {
+  for (const { kv, key } of await handlesOf(context, projectName())) {
+    const entries = await Promise.all(times(50, (i) => Promise.all([kv.set(key, i), kv.getVersioned(key)]).then(([, entry]) => entry)));
+    assert.deepEqual(entries.map(({ value }) => value), times(50, (i) => i));
+    assert.equal(new Set(entries.map(({ version }) => version)).size, 50);
+  }
+});
+
+test('a read between two writes that are denied still succeeds', async () => {
+  const name = projectName();
+  await addon.projects.create(name);
+  await addon.project(name).set('key', 1);
+  const handles = [addon.project(name), http.project(name)];
+  await Promise.all(handles.flatMap((kv) => [kv.set('other', 1), kv.set('other', 2)]));
+  await addon.projects.setLimits(name, { state: 'readonly' });
+  for (const kv of handles) {
+    const calls = times(20, (i) => (i % 2 === 0 ? kv.set('key', 2).catch(({ code }) => code) : kv.get('key')));
+    assert.deepEqual(await Promise.all(calls), times(20, (i) => (i % 2 === 0 ? 'PERMISSION' : 1)));
+  }
+});
+
+test('deletePrefix() follows the earlier writes of a session handle', async () => {
+  for (const store of [addon, http]) {
+    const kv = store.project(projectName(), { create: true, consistency: 'session' });
+    assert.deepEqual(await Promise.all([kv.set('a', LARGE), kv.deletePrefix('a')]), [undefined, 1]);
+  }
+});
+
+test('small calls, reads and clear() do not overtake a large write', async (context) => {
+  for (const { kv, key } of await handlesOf(context, projectName())) {
+    const results = await Promise.all([
+      kv.set(key, LARGE), kv.delete(key), kv.has(key),
+      kv.setMany({ other: LARGE, [key]: 1 }), kv.getVersioned(key).then((entry) => entry?.value),
+      kv.set(key, LARGE), kv.clear(), kv.getMany([key, 'other']), kv.incr(key),
+    ]);
+    assert.deepEqual(results, [undefined, true, false, undefined, 1, undefined, undefined, [null, null], 1]);
+    const scans = await Promise.all([kv.set(`${key}:new`, LARGE), kv.list(`${key}:`).next(), kv.count(`${key}:`)]);
+    assert.deepEqual(scans, [undefined, { value: `${key}:new`, done: false }, 1]);
+  }
+});
+
+test('a call that fails does not affect those behind it', async (context) => {
+  const name = projectName();
+  await addon.projects.create(name, { quotaBytes: 100000 });
+  for (const { kv, key } of await handlesOf(context, name)) {
+    const calls = [kv.set(key, 'text'), kv.incr(key), kv.command(['LPUSH', key, 1]), kv.set(key, 1), kv.command(['GET', key, 'surplus']),
+      kv.incr(key), kv.set(key, LARGE), kv.get(key)];
+    assert.deepEqual(await Promise.all(calls.map((call) => call.catch(({ code }) => code))),
+      [undefined, 'REFUSED', 'WRONG_TYPE', undefined, 'REFUSED', 2, 'QUOTA', 2]);
+  }
+});
+
+test('calls keep their order at a rate limit', async (context) => {
+  const name = projectName();
+  await addon.projects.create(name);
+  await addon.projects.setLimits(name, { requestsPerSecond: 100 });
+  const handles = await handlesOf(context, name);
+  const probe = addon.project(name, { timeout: 200 });
+  await until(async () => (await Promise.allSettled(times(200, (i) => probe.has(`probe:${i}`)))).some(({ status }) => status === 'rejected'), 'the rate limit');
+  await Promise.all(handles.flatMap(({ kv, key }) => times(10, async (n) => {
+    const own = `${key}:${n}`;
+    assert.deepEqual((await Promise.all([kv.set(own, 0), ...times(4, (i) => count(kv, own, i)), kv.get(own)])).slice(1), [1, 2, 3, 4, 4]);
+  })));
+  const unlimited = addon.project(projectName(), { create: true });
+  await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, `random:${key}`, i + 7, 60, unlimited)));
+});
+
+test('calls keep their order while the leader is killed', async (context) => {
+  const handles = await handlesOf(context, projectName());
+  const victim = await leader();
+  await Promise.all(handles.map(({ kv, key }) => kv.set(key, 0)));
+  // A script that leads its key's queue is not retried, so the loss of its connection would leave its outcome unknown.
+  const step = (kv, key, i) => (i % 2 === 0 ? COUNTS[(i / 2) % 3](kv, key) : kv.get(key));
+  const sums = handles.map(({ kv, key }) => times(600, (i) => step(kv, key, i)));
+  await sums[0][5];
+  kill(victim);
+  assert.deepEqual(await Promise.all(sums.map((calls) => Promise.all(calls))), handles.map(() => times(600, (i) => (i >> 1) + 1)));
+  await restart(victim);
+});
