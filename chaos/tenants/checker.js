@@ -1,9 +1,14 @@
 // Judges the calls of each invocation against what is known about its tenant.
 'use strict';
 
+const { isDeepStrictEqual } = require('node:util');
+const { OrderModel } = require('./order.js');
+const { COUNTERS } = require('./tenant.js');
+
 /** @typedef {import('./tenant.js').Tenant} Tenant */
 /** @typedef {{ code: string, message: string, outcome: string }} Failure */
-/** @typedef {{ op: string, beganNs: number, endedNs: number, value?: any, error?: Failure, isSteady?: boolean }} Call */
+/** @typedef {{ expected?: unknown, key?: string, step?: import('./order.js').Step }} Details */
+/** @typedef {{ op: string, beganNs: number, endedNs: number, value?: any, error?: Failure } & Details} Call */
 
 const OUTAGES = ['TIMEOUT', 'UNREACHABLE', 'NO_LEADER', 'NO_SPACE', 'STALE', 'UNKNOWN_OUTCOME'];
 const VIOLATIONS_SHOWN = 5; // of each kind
@@ -38,7 +43,10 @@ class InvocationCheck {
   #period;
   #wasRevoked;
   #floors;
-  #lastUnawaited = 0;
+  #cachedBefore; // how many keys of getOrSet() were known to have a value
+  /** @type {Set<string>} */
+  #cachedHere = new Set();
+  #order = new OrderModel();
 
   /**
    * @param {Checker} checker
@@ -53,6 +61,7 @@ class InvocationCheck {
     this.#id = id;
     this.#period = tenant.period;
     this.#wasRevoked = token?.state === 'revoked';
+    this.#cachedBefore = tenant.cached.size;
     this.#floors = Object.fromEntries(Object.entries(tenant.counters).map(([op, { highest }]) => [op, highest]));
   }
 
@@ -64,7 +73,10 @@ class InvocationCheck {
     const before = this.#checker.violations;
     for (const call of calls) {
       this.#account(call);
-      const complaint = call.error ? this.#judgeError(call.op, call.error) : this.#judgeAccess(call.op) ?? this.#judgeValue(call);
+      const prediction = call.step && this.#order.predict(call.step, call.error);
+      const complaint = call.error
+        ? this.#judgeError(call.op, call.error)
+        : this.#judgeAccess(call.op) ?? this.#judgeValue({ ...call, ...prediction });
       if (complaint !== undefined) {
         this.#checker.violate(complaint, `${this.#tenant.owner} (${this.#tenant.kind}), invocation ${this.#id}: ${JSON.stringify(call)}`);
       }
@@ -107,6 +119,7 @@ class InvocationCheck {
       quota: code === 'QUOTA' && kind === 'quota',
       rate: code === 'BUSY' && kind === 'rate',
       cost: kind === 'costly' && (code === 'BUSY' || op === 'spin'),
+      contention: code === 'LOCKED' && op === 'lock',
       script: op === 'raise' && message.includes(owner),
     }).find(([, applies]) => applies) ?? [];
     if (cause === undefined) {
@@ -124,7 +137,9 @@ class InvocationCheck {
   }
 
   /** @param {Call} call */
-  #judgeValue({ op, value, isSteady }) {
+  #judgeValue(call) {
+    const { op, value } = call;
+    const isExpected = !('expected' in call) || isDeepStrictEqual(value, call.expected);
     const { owner, counters } = this.#tenant;
     const isOwn = (/** @type {string} */ key) => key === 'owner' || key === 'value' || key.startsWith(`${owner}:`);
     switch (op) {
@@ -134,35 +149,60 @@ class InvocationCheck {
       case 'events':
         return value.every(isOwn) ? undefined : `foreign ${op}, ${value.filter((/** @type {string} */ key) => !isOwn(key))}`;
       case 'incr':
-      case 'update': {
+      case 'update':
+      case 'limit':
+      case 'locked': {
+        if (op === 'locked' && value === undefined) {
+          return undefined;
+        }
         const counter = counters[op];
         const isNew = value > this.#floors[op] && !counter.results.has(value);
         counter.results.add(value);
         counter.highest = Math.max(counter.highest, value);
         return isNew ? undefined : 'lost increment';
       }
-      case 'unawaited': {
-        const previous = this.#lastUnawaited;
-        this.#lastUnawaited = value;
-        this.#checker.count(isSteady ? 'order checked' : 'order not checked');
-        return value > previous || !isSteady ? undefined : 'unawaited writes out of order';
-      }
+      case 'unawaited':
+        this.#checker.count('expected' in call ? 'order checked' : 'order not checked');
+        return isExpected ? undefined : `unawaited calls out of order, expected ${JSON.stringify(call.expected)}`;
+      case 'getOrSet':
+      case 'cached':
+        return this.#judgeCached(call);
       case 'totals':
         return this.#judgeTotals(value.map(Number));
       case 'raise':
       case 'spin':
         return 'success of a script that must fail';
       default:
-        return undefined;
+        return isExpected ? undefined : `wrong result of ${op}`;
     }
   }
 
+  /**
+   * The key is never deleted, so a successful getOrSet() returns the stored value, even if its loader has lost the lease.
+   * @param {Call} call has no value if the loader failed, or if the key was missing
+   */
+  #judgeCached({ key = '', value }) {
+    const { owner, cached } = this.#tenant;
+    if (value === undefined) {
+      const wasStored = this.#cachedHere.has(key) || (cached.get(key)?.position ?? Infinity) < this.#cachedBefore;
+      return wasStored ? 'a cached value is missing' : undefined;
+    }
+    if (!String(value).startsWith(`${owner}:`)) {
+      return 'foreign value';
+    }
+    const first = cached.get(key) ?? { value, position: cached.size };
+    cached.set(key, first);
+    this.#cachedHere.add(key);
+    return value === first.value ? undefined : `a cached value was replaced, expected ${first.value}`;
+  }
+
   /** @param {number[]} totals read after all other invocations have ended */
-  #judgeTotals([incr, update, paid, ...receipts]) {
+  #judgeTotals(totals) {
+    const [paid, ...receipts] = totals.slice(COUNTERS.length);
     const { counters, payments, unpaid } = this.#tenant;
-    for (const [op, total] of Object.entries({ incr, update })) {
+    for (const [i, op] of COUNTERS.entries()) {
       const { highest, attempts } = counters[op];
-      if (!(total >= highest && total <= attempts)) {
+      if (!(totals[i] >= highest && totals[i] <= attempts)) {
         return `wrong counter, expected ${op} from ${highest} to ${attempts}`;
       }
     }

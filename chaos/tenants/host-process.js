@@ -12,7 +12,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
  * @property {string} project
  * @property {string} owner
  * @property {number[]} receipts
- * @property {{ token?: string, timeout: number, consistency: 'session' | 'linearizable' }} access
+ * @property {{ token?: string, create: boolean, timeout: number, consistency: 'session' | 'linearizable' }} access
  */
 
 class HostProcess {

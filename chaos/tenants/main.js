@@ -16,10 +16,12 @@ const { Tenant } = require('./tenant.js');
 
 const HOSTS = 4;
 const RUNNING_MAX = 150; // invocations in one host
-const CALLS_PER_INVOCATION = 4; // on average, for pacing
+const CALLS_PER_INVOCATION = 5; // on average, for pacing
 const BUSY_TENANTS = 32; // These get a third of the invocations, so that hosts compete for their counters.
+const HANDOVER_TENANTS = 4; // of the busy ones
 const END_MS = 170000;
-const FUNCTIONS = ['read', 'read', 'write', 'count', 'pay', 'order', 'raise', 'watch'];
+const FUNCTIONS = ['read', 'read', 'write', 'count', 'pay', 'order', 'order', 'raise', 'watch', 'limit', 'cache', 'prefix', 'lock'];
+const STAMPEDES = ['count', 'cache', 'lock'];
 const CHANGES = /** @type {const} */ (['revoke', 'suspend', 'reuse']);
 /** @type {import('./tenant.js').Kind[]} */
 const KINDS = ['costly', 'costly', 'quota', 'rate', 'connections', 'connections']; // of the first tenants
@@ -77,6 +79,7 @@ function rehearse(platform) {
   return Promise.all([
     ...CHANGES.map((change, i) => platform.change(ordinary[i], change)),
     ...FUNCTIONS.map((name) => platform.invoke(ordinary[CHANGES.length], name)),
+    ...STAMPEDES.map((name) => platform.stampede(ordinary[CHANGES.length], name)),
     ...EXCESSES.map(async ([index, name, expected]) => {
       do {
         await platform.invoke(platform.tenants[index], name);
@@ -104,9 +107,11 @@ async function load(platform, hosts) {
   await Promise.all([
     repeat(settings.rate && (1000 * CALLS_PER_INVOCATION) / settings.rate, invoke),
     ...EXCESSES.map(([index, name]) => repeat(3000, () => platform.invoke(tenants[index], name))),
+    ...STAMPEDES.map((name) => repeat(2000, () => platform.stampede(pick(tenants.slice(KINDS.length, BUSY_TENANTS)), name))),
+    repeat(500, () => platform.create(new Tenant(tenants.length, 'ordinary'))),
     ...CHANGES.map((change) => repeat(300, async () => {
-      const tenant = pick(tenants.slice(BUSY_TENANTS));
-      if (!tenant.usesCredential && !tenant.isChanging) {
+      const tenant = pick(tenants.slice(BUSY_TENANTS).filter(({ usesCredential, isChanging }) => !usesCredential && !isChanging));
+      if (tenant !== undefined) {
         changed.push(tenant);
         await platform.change(tenant, change);
       }
@@ -138,6 +143,8 @@ async function main() {
   });
   console.log('ready');
   await load(platform, hosts);
+  const contended = platform.tenants.slice(KINDS.length, BUSY_TENANTS).filter(({ isChanging }) => !isChanging);
+  await visitAll(contended.slice(-HANDOVER_TENANTS), (tenant) => platform.auditLock(tenant));
   // After an uncertain change, a project may be suspended or deleted.
   await visitAll(platform.tenants, (tenant) => (tenant.isChanging ? platform.invoke(tenant, 'audit') : platform.invokeUntilDone(tenant, 'audit')));
   await Promise.all([store.close(), ...hosts.map((host) => host.stop())]);

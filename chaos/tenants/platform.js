@@ -61,15 +61,17 @@ class Platform {
   async invoke(tenant, name, token = tenant.tokens[0], host = this.#parts.pick(this.#parts.hosts)) {
     const { checker, pick, record } = this.#parts;
     const id = ++this.#lastId;
-    const used = tenant.usesCredential ? pick([token, undefined]) : token;
+    const used = tenant.usesCredential ? pick([token, undefined, undefined, undefined]) : token;
     const check = new InvocationCheck(checker, tenant, used, id);
     // Session reads may miss a recent change, so only projects that never change use them.
     const maySeePast = name === 'read' && tenant.usesCredential;
+    // A store shares equal handles until they are collected, so most invocations force a new one with their own timeout.
+    const timeout = pick(TIMEOUTS_MS) + (id % 4 === 0 ? 0 : id % 1000);
     /** @type {import('./host-process.js').Request} */
     const request = {
       id, name, project: tenant.name, owner: tenant.owner,
       receipts: name === 'audit' ? [...tenant.unpaid.keys()] : [],
-      access: { token: used?.token, timeout: pick(TIMEOUTS_MS), consistency: maySeePast ? 'session' : 'linearizable' },
+      access: { token: used?.token, create: used === undefined, timeout, consistency: maySeePast ? 'session' : 'linearizable' },
     };
     const calls = await host.run(request);
     record(request, calls);
@@ -86,9 +88,15 @@ class Platform {
   /** @param {Tenant} tenant */
   async create(tenant) {
     const { projects } = this.#parts;
-    await insist(() => projects.create(tenant.name, tenant.kind === 'quota' ? { quotaBytes: QUOTA_BYTES } : {}));
-    await this.#addToken(tenant);
-    await this.invokeUntilDone(tenant, 'seed');
+    if (tenant.usesCredential) {
+      // The first calls create the project. The token comes last, because it needs the project.
+      await Promise.all([this.invoke(tenant, 'order'), this.invokeUntilDone(tenant, 'seed')]);
+      await this.#addToken(tenant);
+    } else {
+      await insist(() => projects.create(tenant.name, tenant.kind === 'quota' ? { quotaBytes: QUOTA_BYTES } : {}));
+      await this.#addToken(tenant);
+      await this.invokeUntilDone(tenant, 'seed');
+    }
     const limits = LIMITS.get(tenant.kind);
     if (limits !== undefined) {
       await insist(() => projects.setLimits(tenant.name, limits));
@@ -100,6 +108,29 @@ class Platform {
   async #addToken(tenant) {
     const { result } = await insist(() => this.#parts.projects.addToken(tenant.name));
     tenant.tokens.unshift({ ...result, state: 'valid' });
+  }
+
+  /**
+   * Runs a function three times in each host at once, so that its invocations take turns.
+   * @type {(tenant: Tenant, name: string) => Promise<unknown[]>}
+   */
+  stampede(tenant, name) {
+    return Promise.all(this.#parts.hosts.flatMap((host) => [host, host, host]).map((host) => this.invoke(tenant, name, undefined, host)));
+  }
+
+  /**
+   * Ends only when all invocations of a stampede have written under the lock, so a lock that stays stuck fails the run.
+   * @param {Tenant} tenant
+   */
+  async auditLock(tenant) {
+    const { results } = tenant.counters.locked;
+    for (;; await sleep(RETRY_PAUSE_MS)) {
+      const before = results.size;
+      const { length } = await this.stampede(tenant, 'handover');
+      if (results.size - before === length || this.#parts.checker.violations > 0) {
+        return;
+      }
+    }
   }
 
   /** @type {(tenant: Tenant, token?: import('./tenant.js').Token) => Promise<unknown>} */

@@ -12,6 +12,11 @@ from harness.wait import wait_for
 
 
 class ChaosTenantsTest(ClusterTest):
+    def test_the_checker_rejects_wrong_results(self):
+        command = ["node", "--test", f"{ROOT}/chaos/tenants/checker.test.js"]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     @long
     def test_planted_misdirections_are_caught(self):
         build()
