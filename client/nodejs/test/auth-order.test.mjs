@@ -65,7 +65,7 @@ async function compareWithAwaited(kv, prefix, seed, length, reference = kv) {
 
 test('random unawaited calls have the results of awaited ones', async (context) => {
   const name = projectName();
-  const session = { create: true, consistency: 'session' };
+  const session = /** @type {const} */ ({ create: true, consistency: 'session' });
   const handles = [...await handlesOf(context, name), { kv: addon.project(name, session), key: 'a' }, { kv: http.project(name, session), key: 'b' }];
   await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, key, i + 1, 200)));
 });
