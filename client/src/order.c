@@ -371,11 +371,15 @@ bool order_holds(struct request *request) {
     }
     struct request *blocker = blocker_of(request);
     set_held(request, blocker != NULL);
-    if (blocker != NULL) {
-        request_wait(request, &blocker->order.waiters);
+    if (blocker == NULL) {
+        return false;
+    }
+    request_wait(request, &blocker->order.waiters);
+    /* A handle that only reads needs no answer, and may lack the permission to ask. */
+    if (request->order.is_exclusive || blocker->order.is_exclusive) {
         probe(request->project);
     }
-    return blocker != NULL;
+    return true;
 }
 
 /* --- attempts --------------------------------------------------------------------------------- */
