@@ -64,7 +64,7 @@ static bool add_atomic_keys(struct order_entry *entry, unsigned argc, const stru
 /* Returns a prefix of every key that the pattern matches. */
 static struct slice literal_prefix(struct slice pattern) {
     size_t size = 0;
-    while (size < pattern.size && memchr("*?[\\", pattern.data[size], 4) == NULL) {
+    while (size < pattern.size && strchr("*?[\\", pattern.data[size]) == NULL) {
         size++;
     }
     return slice_make(pattern.data, size);
