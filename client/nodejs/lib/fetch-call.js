@@ -18,6 +18,7 @@ class Call {
   place;
   /** @type {number[]} */
   after = NO_NUMBERS; // the sequence numbers of the calls that the current attempt must follow
+  followsUnnamed = false; // The current attempt follows calls of its request without AFTER.
   omitsNumber = false; // A read that cannot go through the log keeps its number, which later calls may have named.
   /** @type {string | undefined} */
   pinnedNode;
@@ -64,12 +65,17 @@ class Call {
     return this.kind === 'read' && this.once !== undefined && !this.omitsNumber;
   }
 
+  // A read or a script has a number only to keep its order.
+  get isNumberedForOrder() {
+    return this.isLoggedRead || (this.once !== undefined && this.place?.isScript === true);
+  }
+
   // Returns the commands as JSON arrays, separated by commas.
   encode() {
     const once = this.omitsNumber ? undefined : this.once;
     const prefix = once?.session.prefix(once.sequence).map((word) => `${JSON.stringify(word)},`).join('') ?? '';
-    // A read can go through the log only with AFTER, so it names the number 0 if it has to.
-    const after = this.after.length > 0 || this.isLoggedRead ? `"AFTER","${this.after.join() || 0}",` : '';
+    // AFTER lets a read go through the log, and the session omit a large result, so it names the number 0 if it has to.
+    const after = this.after.length > 0 || this.isNumberedForOrder ? `"AFTER","${this.after.join() || 0}",` : '';
     return `${this.#queuing}[${prefix}${after}${this.#last.slice(1)}`;
   }
 
@@ -84,16 +90,21 @@ class Call {
     this.failure = failure;
     this.stalls += failure.code === 'TIMEOUT' ? 1 : 0;
     this.needsLeader ||= failure.code === 'STALE';
-    this.mayHaveRun = failure.mayHaveRun || (this.mayHaveRun && !failure.isResult);
+    this.mayHaveRun = failure.mayHaveRun || (this.isLoggedRead && failure.prefix === 'FORGOTTEN') || (this.mayHaveRun && !failure.isResult);
+    // A logged read that may have run has let its successors run, so a new read could see their writes.
+    const needsNumber = this.kind !== 'read' ? this.mayHaveRun : this.isLoggedRead && this.mayHaveRun && this.place?.isFollowed;
     if (failure.prefix === 'NOSESSION' && this.once !== undefined) {
       this.once.session.isGone = true;
       this.releaseNumber();
     }
-    if (this.isLoggedRead && !failure.isTransient && !failure.isResult) {
+    if (this.isLoggedRead && !needsNumber && !failure.isTransient && !failure.isResult) {
       this.omitsNumber = true; // The cause may affect only writes, as a full disk does.
       return;
     }
-    const isSafe = this.kind === 'read' || !this.mayHaveRun || this.once !== undefined;
+    if (this.isLoggedRead && failure.prefix === 'FORGOTTEN') {
+      throw new KvError('TIMEOUT', 'the reply to the read was lost, and a later write has changed its result', true);
+    }
+    const isSafe = !needsNumber || this.once !== undefined;
     if (!isSafe || !(failure.isTransient || (failure.isMisconfigured && ++this.#misconfigured <= nodes))) {
       throw this.errorAfter(failure);
     }

@@ -9,6 +9,7 @@ const { Call } = require('./fetch-call.js');
 const { Failure } = require('./fetch-failure.js');
 const { backOff, Nodes } = require('./fetch-nodes.js');
 const { checkSecret } = require('./fetch-options.js');
+const { sizeOf } = require('./fetch-order.js');
 const { Pipeline } = require('./fetch-pipeline.js');
 const { Sessions } = require('./fetch-sessions.js');
 const { ChangeStream } = require('./fetch-watch.js');
@@ -298,6 +299,9 @@ class FetchLink extends CommandLink {
         call.cancelAttempt = undefined;
         if (!call.omitsNumber) {
           call.once?.session.noteUse(sentAt);
+        }
+        if (call.isNumberedForOrder) {
+          call.once?.session.noteResult(sizeOf(reply));
         }
         return reply;
       } catch (error) {

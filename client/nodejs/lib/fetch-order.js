@@ -3,15 +3,19 @@
 //
 // Concurrent HTTP requests arrive in any order. A call therefore waits for the replies to its predecessors, unless it
 // can leave in the same request as they do. It then names them with ONCE ... AFTER, in case one of them is refused.
+//
+// A scan, or another read that cannot go through the log, is an observer. It follows the earlier writes, but no call
+// waits for it, because alternating reads and writes would otherwise take a round trip each.
 'use strict';
 
 const { footprintOf, textOf } = require('./footprint.js');
 const { KEPT, shortKey } = require('./short-key.js');
 
 const PREDECESSORS_MAX = 64; // the server's limit
-const LOGGED_READ_BYTES_MAX = 1024 * 1024; // The session stores the results, and has room for 4 MiB.
+const LOGGED_READ_BYTES_MAX = 1024 * 1024; // The session keeps up to 2 MiB of such results for retries.
 const READ_BYTES_FIRST = 32 * 1024;
 const READ_BYTES_MIN = 256;
+const SCANNED_KEYS_MAX = 256; // If more keys have incomplete calls, a scan waits for all earlier calls.
 const SCRIPTS = new Set(['eval', 'evalsha']);
 const UNLOGGED_READS = /^(elements|eval_ro|evalsha_ro|xread|.*\|.*)$/; // See verb_is_keyed_read() in the server.
 
@@ -27,20 +31,20 @@ class Place {
   /** @type {Claim[]} */
   claims = [];
   /** @type {Place | undefined} */
-  previous; // in the order of all calls except scans
+  previous; // in the order of all calls except observers
   /** @type {Place | undefined} */
   next;
   /** @type {Place | undefined} */
   clear; // the latest clear() that was incomplete when the call was made
-  /** @type {string | undefined} */
-  prefix; // of a scan
+  /** @type {(Claim | undefined)[] | undefined} */
+  observed; // for an observer, the latest earlier claim on each of its keys
   /** @type {(() => void)[]} */
   waiters = []; // called when the call joins a request, or completes
   /** @type {object | undefined} */
   batch; // the latest request that the call has joined
   clears = false;
   isScript = false;
-  mayBeLogged = false; // It is a read that ONCE ... AFTER can run.
+  isFollowed = false; // A later call has named it with AFTER.
   isOver = false;
 
   /**
@@ -84,14 +88,15 @@ class CallOrder {
     call.place = place;
     place.clear = this.#lastClear;
     if (uses.length === 0 && !clears) {
-      place.prefix = prefix?.slice(0, KEPT);
-      return this.blockerOf(call) !== undefined;
+      this.#observePrefix(place, prefix?.slice(0, KEPT) ?? '');
+      return false;
+    }
+    if (call.kind === 'read' && (call.isTransaction || UNLOGGED_READS.test(uses[0].by))) {
+      place.observed = uses.map(({ key }) => this.#queues.get(shortKey(textOf(key)))?.last);
+      return false;
     }
     place.clears = clears;
-    if (!clears && !call.isTransaction) {
-      place.isScript = SCRIPTS.has(uses[0].by);
-      place.mayBeLogged = call.kind === 'read' && !UNLOGGED_READS.test(uses[0].by);
-    }
+    place.isScript = !clears && !call.isTransaction && SCRIPTS.has(uses[0].by);
     place.previous = this.#last;
     if (this.#last !== undefined) {
       this.#last.next = place;
@@ -101,6 +106,17 @@ class CallOrder {
     uses.forEach(({ key }) => this.#claim(place, shortKey(textOf(key))));
     return place.clear !== undefined || (clears && place.previous !== undefined) ||
       place.claims.some(({ previous, queue }) => previous !== undefined && queue.lastWrite > 0);
+  }
+
+  /**
+   * @param {Place} place
+   * @param {string} prefix
+   */
+  #observePrefix(place, prefix) {
+    const isBusy = this.#queues.size > SCANNED_KEYS_MAX;
+    const queues = isBusy ? [] : [...this.#queues.values()].filter(({ id, lastWrite }) => lastWrite > 0 && id.startsWith(prefix));
+    place.observed = queues.map(({ last }) => last).reverse(); // The latest call is usually the last one to wait for.
+    place.previous = isBusy ? this.#last : undefined;
   }
 
   /**
@@ -129,7 +145,7 @@ class CallOrder {
    * @param {unknown} reply
    */
   remove({ place, kind }, reply) {
-    if (place === undefined || place.isOver) {
+    if (place === undefined || place.isOver || place.observed !== undefined) {
       return;
     }
     for (const { queue, previous, next } of place.claims) {
@@ -154,7 +170,7 @@ class CallOrder {
     if (kind === 'read' && reply !== undefined && isBeforeWrite(place)) {
       this.#readBytes = Math.max(READ_BYTES_MIN + sizeOf(reply), this.#readBytes * 7 / 8);
     }
-    Object.assign(place, { isOver: true, claims: [], previous: undefined, next: undefined }).wake();
+    Object.assign(place, { isOver: true, claims: [], next: undefined }).wake(); // Observers still follow `previous`.
   }
 
   /**
@@ -173,13 +189,11 @@ class CallOrder {
     if (place === undefined || place.clears) {
       return place?.previous;
     }
-    const { prefix, position } = place;
-    let blocker = (place.clear = incompleteClear(place));
-    for (let other = this.#last; prefix !== undefined && blocker === undefined && other !== undefined; other = other.previous) {
-      const writes = other.position < position && other.isExclusive && other.claims.some(({ queue }) => queue.id.startsWith(prefix));
-      blocker = writes ? other : undefined;
+    while (place.observed !== undefined && place.previous?.isOver) {
+      place.previous = place.previous.previous;
     }
-    return blocker;
+    place.clear = incompleteClear(place);
+    return place.clear ?? (place.observed && place.previous);
   }
 
   /**
@@ -195,6 +209,9 @@ class CallOrder {
     if (place === undefined || blocker !== undefined) {
       return blocker ?? [];
     }
+    if (place.observed !== undefined) {
+      return examineObserver(call, place.observed, batch);
+    }
     // A read that has been sent had no write before it, so the next read has none either.
     const first = place.claims.find(({ previous }) =>
       previous !== undefined && (place.isExclusive || previous.place.isExclusive || previous.place.batch === undefined))?.previous?.place;
@@ -202,7 +219,7 @@ class CallOrder {
       return [];
     }
     const isNumbered = call.once !== undefined && !call.omitsNumber;
-    const mayGetNumber = place.mayBeLogged && place.batch === undefined && isBeforeWrite(place) &&
+    const mayGetNumber = call.kind === 'read' && place.batch === undefined && isBeforeWrite(place) &&
       batch.loggedReads + 1 <= LOGGED_READ_BYTES_MAX / this.#readBytes;
     if (!hasAfter || !(isNumbered || mayGetNumber)) {
       return first;
@@ -244,6 +261,11 @@ class CallOrder {
     if (place === undefined) {
       return;
     }
+    if (place.observed !== undefined) {
+      call.followsUnnamed = predecessors.length > 0;
+      return;
+    }
+    predecessors.forEach((other) => (other.isFollowed = true));
     call.after = predecessors.map((other) => other.call.once?.sequence ?? 0);
     const session = call.once?.session ?? predecessors[0]?.call.once?.session;
     if (session !== undefined && (call.once?.sequence ?? 0) <= Math.max(0, ...call.after)) {
@@ -259,6 +281,30 @@ class CallOrder {
   }
 }
 
+/**
+ * An observer can share the request of its predecessors, because a node runs the commands of a request in order.
+ * @param {Call} call
+ * @param {(Claim | undefined)[]} observed
+ * @param {object} batch
+ * @returns {Place | Place[]}
+ */
+function examineObserver(call, observed, batch) {
+  const predecessors = [];
+  for (let i = 0; i < observed.length; i++) {
+    while (observed[i]?.place.isOver) {
+      observed[i] = observed[i]?.previous;
+    }
+    const other = observed[i]?.place;
+    if (other !== undefined && (other.isExclusive || other.batch === undefined)) {
+      if (other.batch !== batch || other.call.once === undefined || call.isAlone) {
+        return other;
+      }
+      predecessors.push(other);
+    }
+  }
+  return predecessors;
+}
+
 /** @param {Place} place */
 function incompleteClear(place) {
   let { clear } = place;
@@ -271,4 +317,4 @@ function incompleteClear(place) {
 /** @type {(place: Place) => boolean} */
 const isBeforeWrite = ({ claims, position }) => claims.some(({ queue }) => queue.lastWrite > position);
 
-module.exports = { CallOrder, Place };
+module.exports = { CallOrder, Place, sizeOf };

@@ -177,15 +177,20 @@ class Pipeline {
     this.#inFlight++;
     try {
       const replies = await this.#exchange(node, batch.map(({ call }) => call));
+      let hasRefusal = false;
       for (const { call, resolve, reject } of batch) {
         const own = replies.splice(0, call.replyCount);
-        // In a transaction, the first error explains why EXEC failed.
-        if (own.at(-1)?.error === undefined) {
+        if (call.followsUnnamed && hasRefusal) {
+          reject(Failure.outOfOrder());
+        } else if (own.at(-1)?.error === undefined) {
           this.#retryNode = undefined;
           resolve(own.at(-1));
         } else {
+          // In a transaction, the first error explains why EXEC failed.
           const { error } = own.at(-1).error.startsWith('EXECABORT') ? own.find((reply) => reply?.error) : own.at(-1);
-          reject(Failure.ofReply(error));
+          const failure = Failure.ofReply(error);
+          hasRefusal ||= call.once !== undefined && !failure.isResult;
+          reject(failure);
         }
       }
     } catch (error) {

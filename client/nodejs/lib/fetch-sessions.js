@@ -7,18 +7,21 @@
 const { fromText } = require('./bytes.js');
 const { KvError } = require('./errors.js');
 const { Call } = require('./fetch-call.js');
+const { INTERNAL_PREFIX } = require('./internal-keys.js');
 const { toResult } = require('./resp.js');
-const { now } = require('./runtime.js');
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
 
 const TTL_MIN_MS = 20000;
 const TTL_MAX_MS = 600000;
 const WINDOW = 60000; // of sequence numbers; the server's is 65,536
 const CLOSE_MS = 250;
+const ACKNOWLEDGE_BYTES = 64 * 1024;
+const ACKNOWLEDGE_MS = 1000;
 
 /** @typedef {import('./fetch-pipeline.js').Pipeline} Pipeline */
 
 /**
- * Both commands are safe to repeat: a session whose ID is lost expires.
+ * These commands are safe to repeat: a session whose ID is lost expires.
  * @param {string[]} words
  * @param {number} timeout
  * @returns {Call}
@@ -31,6 +34,10 @@ class Session {
   /** @type {Set<number>} */
   #open = new Set();
   #ttl;
+  #run;
+  #resultBytes = 0; // of reads and scripts since the last acknowledgement
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
   id = '';
   isGone = false;
   #usedAt = now();
@@ -44,6 +51,7 @@ class Session {
    */
   constructor(pipeline, ttl, timeout, run) {
     this.#ttl = ttl;
+    this.#run = run;
     this.pipeline = pipeline;
     this.opening = onceCall(['OPEN', 'TTL', String(ttl)], timeout);
     this.opened = run(this.opening, pipeline).then((reply) => {
@@ -67,6 +75,32 @@ class Session {
   /** @param {number} sentAt when a write that succeeded was sent */
   noteUse(sentAt) {
     this.#usedAt = Math.max(this.#usedAt, sentAt);
+  }
+
+  /**
+   * No later write may follow to acknowledge large results, and those of many idle sessions would fill the shard's limit.
+   * @param {number} bytes of the result of a read or a script
+   */
+  noteResult(bytes) {
+    this.#resultBytes += bytes;
+    if (this.#resultBytes > ACKNOWLEDGE_BYTES && this.#timer === undefined) {
+      this.#timer = setTimeout(() => void this.#acknowledge(), ACKNOWLEDGE_MS);
+      this.#timer.unref?.();
+    }
+  }
+
+  // DONE needs a command to carry it. If that fails, the results expire with the session.
+  async #acknowledge() {
+    this.#timer = undefined;
+    this.#resultBytes = 0;
+    const sequence = this.take();
+    const words = [...this.prefix(sequence).slice(1), 'AFTER', '0', 'EXISTS', INTERNAL_PREFIX];
+    await this.#run(onceCall(words, ACKNOWLEDGE_MS), this.pipeline).catch(() => {});
+    this.release(sequence);
+  }
+
+  cancelAcknowledgement() {
+    clearTimeout(this.#timer);
   }
 
   take() {
@@ -147,6 +181,7 @@ class Sessions {
   // A session that cannot be closed quickly expires.
   async close() {
     const open = [...this.#sessions.values()].filter((session) => session.id !== '' && session.lasts(0));
+    this.#sessions.forEach((session) => session.cancelAcknowledgement());
     this.#sessions.clear();
     await Promise.allSettled(open.map(({ id, pipeline }) => this.#run(onceCall(['CLOSE', id], CLOSE_MS), pipeline)));
   }

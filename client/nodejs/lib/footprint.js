@@ -77,6 +77,17 @@ function scannedPrefix(name, words) {
   return name === 'browse' ? textOf(words[1] ?? '') : undefined;
 }
 
+/**
+ * The renewal of a lock or of a job's lease must not wait behind the holder's own calls, or it would come too late. It
+ * has no effect once its holder has been replaced, so it needs no order.
+ * @param {Word[]} words
+ */
+function isRenewal(words) {
+  const name = nameOf(words[0]);
+  return name === 'qextend' || (name === 'atomic' && words.length === 8 && nameOf(words[1]) === 'equal' &&
+    nameOf(words[4]) === 'expire' && textOf(words[2]) === textOf(words[5]));
+}
+
 /** @param {Word[][]} commands */
 function footprintOf(commands) {
   /** @type {Use[]} */
@@ -84,7 +95,7 @@ function footprintOf(commands) {
   let clears = false;
   /** @type {string | undefined} */
   let prefix;
-  for (const words of commands) {
+  for (const words of commands.length === 1 && isRenewal(commands[0]) ? [] : commands) {
     const first = nameOf(words[0]);
     const name = Object.hasOwn(POSITIONS, first) ? first : `${first}|${nameOf(words[1])}`;
     if (name === 'atomic') {
@@ -102,4 +113,4 @@ function footprintOf(commands) {
 /** @type {(use: Use) => boolean} */
 const isWrite = ({ by }) => (Object.hasOwn(TABLE, by) ? ['write', 'action'].includes(TABLE[by][1]) : by === 'sum');
 
-module.exports = { footprintOf, isWrite, textOf };
+module.exports = { footprintOf, isRenewal, isWrite, textOf };

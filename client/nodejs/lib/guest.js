@@ -22,7 +22,7 @@ async function connectGuest(channel, options) {
   const welcome = await link.greet(timeout);
   const values = options?.values ?? welcome.values;
   const leading = new Kv(link, LINEARIZABLE, welcome.project, 0, { values });
-  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: () => /** @type {any} */ (leading) });
+  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: welcome.linearizable === true ? undefined : () => /** @type {any} */ (leading) });
   return Object.assign(kv, { close: () => link.close(), drain: () => link.drain() });
 }
 

@@ -179,7 +179,8 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), turns: true }));
+    const features = { turns: true, linearizable: this.#project.isLinearizable };
+    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), ...features }));
   }
 
   /**

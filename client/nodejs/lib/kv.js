@@ -15,6 +15,7 @@ const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
 const { countPrefix, PrefixDeletion } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
+const { QueueOrder } = require('./queue-order.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
 const { RunningCalls } = require('./running-calls.js');
@@ -207,18 +208,21 @@ class Kv {
   #timeout;
   #encode;
   #leading; // gives the same keys, read at the shard's leader
+  #isLinearizable;
   #token;
   #lockQueues;
+  #queueOrder;
   #misses;
   #running = new RunningCalls();
   #changes;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '' } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
-    this.#leading = leading;
+    this.#isLinearizable = leading === undefined;
+    this.#leading = leading ?? (() => this);
     this.#token = token;
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
@@ -232,6 +236,7 @@ class Kv {
       token: kv.#token,
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
+      isLinearizable: kv.#isLinearizable,
       linearizable: () => Kv.rawAccess(kv.#leading()),
       command: (words, options) => new Promise((resolve, reject) => {
         kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
@@ -450,7 +455,12 @@ class Kv {
 
   async getStream(key, options) {
     const given = optionsOf(options) ?? undefined;
-    return getStream(this.#leading().#streamLink(given), check.key(key), check.signal(given?.signal));
+    check.key(key);
+    const leading = this.#leading();
+    if (leading !== this) {
+      await this.has(key, given); // The other handle would not wait for the earlier writes of this one.
+    }
+    return getStream(leading.#streamLink(given), key, check.signal(given?.signal));
   }
 
   async setStream(key, source, ttl, options) {
@@ -560,13 +570,16 @@ class Kv {
       changes: kv.#keyChanges(),
     });
     const track = (...lock) => this.#batch.trackLock?.(...lock);
-    return takeLock({ kv, queues: kv.#lockQueues, track }, name, options, this.#timeout || this.#batch.timeout);
+    return takeLock({ kv: { atomic: () => this.atomic(), has: kv.has }, queues: kv.#lockQueues, track }, name, options, this.#timeout || this.#batch.timeout);
   }
 
   queue(name) {
     const kv = this.#leading();
+    const write = (words, limits) => this.#askNewer(Op.COMMAND, words, limits);
+    const read = (words, limits) => kv.#askNewer(Op.COMMAND, words, limits);
+    const order = kv === this ? undefined : (this.#queueOrder ??= new QueueOrder(write, read, this.#timeout || this.#batch.timeout));
     return new Queue({
-      ask: (words, limits) => kv.#askNewer(Op.COMMAND, words, limits),
+      ask: order === undefined ? write : (words, limits) => order.ask(words, limits),
       encode: this.#encode,
       decode: toJson,
       changes: kv.#keyChanges(),

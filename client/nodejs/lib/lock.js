@@ -12,7 +12,7 @@ const TTL = 30000;
 const TTL_MIN = 100;
 const DAY = 86400000; // no request waits longer, and timers not much
 
-/** @typedef {import('./index.js').Kv} Kv */
+/** @typedef {Pick<import('./index.js').Kv, 'atomic' | 'has'>} Kv */
 /** @typedef {import('./lock-queue.js').LockQueues} LockQueues */
 
 /**

@@ -76,12 +76,13 @@ class PrefixDeletion {
 
   /**
    * Must be called before each later request is sent.
-   * @param {unknown[]} words its keys
+   * @param {string[]} words its keys
+   * @param {Map<string, Promise<unknown>>} sent the keys that other deletions have deleted ahead of the same request
    */
-  precede(words) {
+  precede(words, sent) {
     const keys = [];
     for (const word of this.#isOver ? [] : words) {
-      if (typeof word === 'string' && word.startsWith(this.#prefix) && !this.#early.has(shortKey(word)) && byteLength(word) <= KEY_MAX) {
+      if (word.startsWith(this.#prefix) && !this.#early.has(shortKey(word)) && byteLength(word) <= KEY_MAX) {
         keys.push(word);
       }
     }
@@ -91,9 +92,14 @@ class PrefixDeletion {
     }
     this.#earlySize = size;
     keys.forEach((key) => this.#early.add(shortKey(key)));
-    if (keys.length > 0) {
+    const own = keys.filter((key) => !sent.has(shortKey(key)));
+    if (own.length > 0) {
+      const request = this.#delete(own);
+      own.forEach((key) => sent.set(shortKey(key), request));
+    }
+    for (const request of new Set(keys.flatMap((key) => sent.get(shortKey(key)) ?? []))) {
       /** @type {Promise<unknown>} */
-      const deleted = this.#delete(keys).catch((error) => this.#errors.push(error)).then(() => this.#pending.delete(deleted));
+      const deleted = request.catch((error) => this.#errors.push(error)).then(() => this.#pending.delete(deleted));
       this.#pending.add(deleted);
     }
   }

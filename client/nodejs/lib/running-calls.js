@@ -2,10 +2,12 @@
 'use strict';
 
 const { footprintOf, isWrite, textOf } = require('./footprint.js');
-const { shortKey } = require('./short-key.js');
+const { KEPT, shortKey } = require('./short-key.js');
 
 // These do nothing to a missing key. If they counted, regular use of one could keep a cache from ever being filled.
 const EXPIRY_COMMANDS = new Set(['expire', 'pexpire', 'expireat', 'pexpireat', 'persist', 'getex']);
+
+/** @typedef {import('./prefix.js').PrefixDeletion} PrefixDeletion */
 
 // The calls of getOrSet() on one key between two writes of it. Only the calls of one generation share a load.
 class Generation {
@@ -21,8 +23,8 @@ class Generation {
 
 class RunningCalls {
   isIdle = true; // There is no such call, so requests need not be reported.
-  /** @type {Set<import('./prefix.js').PrefixDeletion>} */
-  #deletions = new Set();
+  /** @type {Map<number, Map<string, Set<PrefixDeletion>>>} */
+  #deletions = new Map(); // by the length of the prefix, and then by the prefix
   /** @type {Map<string, Generation>} */
   #generations = new Map();
   #isOwnRequest = false;
@@ -40,7 +42,9 @@ class RunningCalls {
       return;
     }
     const { uses, clears } = footprintOf(commands);
-    this.#deletions.forEach((deletion) => deletion.precede(uses.map(({ key }) => key)));
+    /** @type {Map<string, Promise<unknown>>} */
+    const sent = new Map();
+    this.#deletionsOf(uses.map(({ key }) => key)).forEach((keys, deletion) => deletion.precede(keys, sent));
     if (clears) {
       this.#invalidatePrefix('');
     }
@@ -49,6 +53,23 @@ class RunningCalls {
         this.#invalidate(shortKey(textOf(use.key)));
       }
     }
+  }
+
+  /**
+   * Returns the deletions that may cover some of the keys, each with those keys.
+   * @param {(string | Uint8Array)[]} keys
+   */
+  #deletionsOf(keys) {
+    /** @type {Map<PrefixDeletion, string[]>} */
+    const found = new Map();
+    for (const [length, byPrefix] of this.#deletions) {
+      for (const key of keys) {
+        if (typeof key === 'string') {
+          byPrefix.get(key.slice(0, length))?.forEach((deletion) => found.get(deletion)?.push(key) ?? found.set(deletion, [key]));
+        }
+      }
+    }
+    return found;
   }
 
   /**
@@ -84,15 +105,24 @@ class RunningCalls {
 
   /**
    * Returns the function that ends the registration.
-   * @param {import('./prefix.js').PrefixDeletion} deletion
+   * @param {PrefixDeletion} deletion
    * @param {string} prefix
    */
   addDeletion(deletion, prefix) {
     this.#invalidatePrefix(prefix);
-    this.#deletions.add(deletion);
+    const start = prefix.slice(0, KEPT);
+    const byPrefix = this.#deletions.get(start.length) ?? new Map();
+    const deletions = byPrefix.get(start) ?? new Set();
+    this.#deletions.set(start.length, byPrefix.set(start, deletions.add(deletion)));
     this.#update();
     return () => {
-      this.#deletions.delete(deletion);
+      deletions.delete(deletion);
+      if (deletions.size === 0) {
+        byPrefix.delete(start);
+      }
+      if (byPrefix.size === 0) {
+        this.#deletions.delete(start.length);
+      }
       this.#update();
     };
   }

@@ -46,7 +46,6 @@ const CALLS = [
   (kv, key, other) => kv.getMany([key, other]),
   (kv, key) => kv.command(['HGETALL', key]).catch(({ code }) => code),
   (kv, key) => kv.command(['EVAL', "return redis.call('GET', KEYS[1])", 1, key]),
-  (kv, key) => kv.command(['EVAL_RO', "return redis.call('GET', KEYS[1])", 1, key]),
   (kv, key) => kv.command(['SET', key, 1, 'NONSENSE']).catch(({ code }) => code),
 ];
 
@@ -152,6 +151,110 @@ test('calls keep their order at a rate limit', async (context) => {
   })));
   const unlimited = addon.project(projectName(), { create: true });
   await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, `random:${key}`, i + 7, 60, unlimited)));
+});
+
+// Returns a store over HTTP, and the bodies of its requests. `exchange` can delay, change or lose a request.
+async function spiedStore(exchange = (_, send) => send(), options = {}) {
+  const bodies = [];
+  const spy = (url, init) => {
+    bodies.push(init.body);
+    return exchange(init.body, (body = init.body) => fetch(url, { ...init, body }));
+  };
+  const store = await open({ ...PLATFORM, nodes: urls(), stallTimeout: 30000, fetch: spy, ...options });
+  const kv = store.project(projectName(), { create: true });
+  await kv.set('warm', 0);
+  await Promise.all([kv.set('warm', 1), kv.set('warm', 2)]);
+  return { kv, bodies };
+}
+
+test('renewals do not wait for the calls of their holder', async () => {
+  const { promise: released, resolve: release } = /** @type {any} */ (Promise).withResolvers();
+  const { kv } = await spiedStore(async (body, send) => (body.includes('held up') ? released.then(() => send()) : send()));
+  const queue = kv.queue('jobs');
+  await queue.add(1);
+  const [job] = await queue.take();
+  const lock = await kv.lock('lock');
+  const held = [kv.atomic().check(lock).set('key', 'held up').commit(), queue.add('held up')];
+  await sleep(20); // The renewals need another request.
+  assert.equal((await kv.atomic().check(lock).expire('lock', 30000).commit()).ok, true);
+  await job.extend(30000);
+  release();
+  await Promise.all([...held, lock.unlock()]);
+});
+
+const READ_ONLY_GET = ['EVAL_RO', "return redis.call('GET', KEYS[1])", 1, 'key'];
+
+test('reads that cannot be logged share the request of the writes around them', async () => {
+  const { kv, bodies } = await spiedStore();
+  const before = bodies.length;
+  const reads = times(200, () => Promise.all([kv.incr('key'), kv.command(READ_ONLY_GET)]).then(([, text]) => Number(text)));
+  assert.deepEqual(await Promise.all(reads), times(200, (i) => i + 1));
+  assert.ok(bodies.length - before < 10, `${bodies.length - before} requests`);
+});
+
+test('a read that cannot be logged is repeated if the write before it was refused', async () => {
+  let refusals = 0;
+  const { kv } = await spiedStore((body, send) =>
+    send(body.includes('EVAL_RO') && refusals++ === 0 ? body.replace(/"(\d+)","DONE"/, '"100000","DONE"') : body));
+  assert.deepEqual(await Promise.all([kv.set('key', 7), kv.command(READ_ONLY_GET)]), [undefined, '7']);
+  assert.equal(refusals, 2);
+});
+
+test('scans follow the writes of more keys than they examine', async () => {
+  const kv = http.project(projectName(), { create: true });
+  const writes = [kv.set('first', LARGE), ...times(1000, (i) => kv.set(`key:${i}`, i))];
+  assert.deepEqual(await Promise.all([kv.count('first'), kv.count('key:')]), [1, 1000]);
+  await Promise.all(writes);
+});
+
+test('a read whose reply is too large does not return the value of a later write', async () => {
+  const { kv } = await spiedStore(undefined, { maxReply: 100000 });
+  await kv.set('key', LARGE);
+  const calls = [kv.expire('key', 100000), kv.get('key').catch(({ code }) => code), kv.set('key', 'later')];
+  assert.deepEqual(await Promise.all(calls), [true, 'TOO_BIG', undefined]);
+});
+
+test('a read whose result was lost and not kept does not return the value of a later write', async () => {
+  let losses = 0;
+  const { kv } = await spiedStore(async (body, send) => {
+    const response = await send();
+    return body.includes('later') && losses++ === 0 ? response.arrayBuffer().then(() => Promise.reject(new Error('lost'))) : response;
+  });
+  await kv.set('key', LARGE);
+  const first = kv.expire('key', 100000);
+  const reads = times(12, () => kv.get('key').then((value) => value.length, ({ code }) => code));
+  await Promise.all([first, kv.set('key', 'later')]);
+  assert.deepEqual(new Set(await Promise.all(reads)), new Set([LARGE.length, 'TIMEOUT']));
+});
+
+test('large results of scripts neither fill the session nor stay in it', async () => {
+  const { kv, bodies } = await spiedStore();
+  await kv.setText('key', LARGE);
+  const before = bodies.length;
+  const lengths = times(60, () => kv.command(['EVAL', "return redis.call('GET', KEYS[1])", 1, 'key']).then((text) => String(text).length));
+  assert.deepEqual(await Promise.all(lengths), times(60, () => LARGE.length));
+  assert.ok(bodies.length - before < 8, `${bodies.length - before} requests`);
+  await until(async () => /"(\d+)","DONE","\1","AFTER","0","EXISTS"/.test(bodies.at(-1)), 'the acknowledgement');
+});
+
+test('queues and streams keep their order on handles that do not read at the leader', async (context) => {
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  const handleOf = (store, consistency) => store.project(projectName(), { create: true, consistency });
+  serveKv(handleOf(addon, 'session'), port1);
+  const sessions = [handleOf(addon, 'session'), handleOf(http, 'session'), await connectGuest(port2)];
+  for (const kv of [...sessions, handleOf(addon, 'eventual'), handleOf(http, 'eventual')]) {
+    const queue = kv.queue('jobs');
+    await Promise.all([kv.set('large', LARGE), kv.clear(), queue.add(1, { id: 'a' })]);
+    await Promise.all([kv.deletePrefix('kv:queue:other'), kv.queue('other').add(1, { id: 'b' })]);
+    const [, ...jobs] = await Promise.all([queue.add(LARGE, { id: 'c' }), queue.get('c'), queue.get('a'), kv.queue('other').get('b')]);
+    assert.deepEqual(jobs.map((job) => job?.id), ['c', 'a', 'b']);
+  }
+  for (const kv of sessions) {
+    const [, stream] = await Promise.all([kv.set('stream', LARGE), kv.getStream('stream')]);
+    assert.notEqual(stream, null);
+    await stream.cancel();
+  }
 });
 
 test('calls keep their order while the leader is killed', async (context) => {

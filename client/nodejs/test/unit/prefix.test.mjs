@@ -73,3 +73,14 @@ test('unawaited calls around deletePrefix have the effects and results of awaite
     assert.deepEqual(two, one, `IKV_SEED=${seed}, round ${round}`);
   }
 });
+
+test('a request concerns only the deletions of its keys, and they delete each key once', async (context) => {
+  const kv = createMemoryKv();
+  const precede = context.mock.method(require('../../lib/prefix.js').PrefixDeletion.prototype, 'precede');
+  await Promise.all([...numbered(100).map(([key]) => kv.deletePrefix(key)), kv.set('a0007:key', 1)]);
+  assert.equal(precede.mock.callCount(), 1);
+  const requests = context.mock.method(/** @type {any} */ (MemoryLink.prototype), 'takeRequest');
+  await Promise.all(numbered(50).flatMap(([key]) => [kv.deletePrefix('a'), kv.set(key, 1)]));
+  assert.ok(requests.mock.callCount() <= 4 * 50, `${requests.mock.callCount()} requests`);
+  assert.equal(await kv.count('a'), 1);
+});
