@@ -300,6 +300,60 @@ static bool follows_predecessors(struct operation *op, const struct once_session
     return true;
 }
 
+/* --- results that are not kept --------------------------------------------------------------- */
+
+/* Reads and scripts have a sequence number only to keep their order, and their results can be
+ * large. They must not use up the room that writes need, so the session may keep only a marker: an
+ * error whose text is the result's hash. */
+enum { ALWAYS_KEPT_BYTES = 64 };
+
+static bool keeps_only_marker(const struct operation *op, const struct once_session *session,
+                              enum command_kind kind, size_t size) {
+    /* The effects of a transaction with a script have another kind of result. */
+    bool is_script = command_is_script_effects(kind) && op->result->kind == RESULT_REPLY;
+    return (is_script || !command_is_write(kind)) &&
+           command_once_predecessors(op->command).size > 0 && size > ALWAYS_KEPT_BYTES &&
+           session->bytes + size > LIMIT_ONCE_SESSION_BYTES / 2;
+}
+
+static void replace_with_marker(const struct once_session *session, uint64_t sequence,
+                                struct buffer *encoded) {
+    struct result marker = {0};
+    result_set_error(&marker, ERROR_FORGOTTEN, "%016" PRIx64,
+                     once_hash(session, sequence, buffer_slice(encoded)));
+    encoded->size = 0;
+    result_encode(encoded, &marker);
+    result_free(&marker);
+}
+
+/* Replaces the marker in op->result. Later writes may have run, so a repeated read counts only if
+ * it has the first result. */
+static void answer_from_marker(struct operation *op, const struct once_session *session,
+                               uint64_t sequence) {
+    const struct command command = command_view(next_arg(op));
+    struct buffer first = {0}, again = {0};
+    result_encode(&first, op->result);
+    if (!command_is_write(command.kind)) {
+        result_free(op->result);
+        *op->result = (struct result){0};
+        operation_run(op->context, &command, op->result);
+        result_encode(&again, op->result);
+        replace_with_marker(session, sequence, &again);
+    }
+    if (op->context->code == ERROR_NONE && !operation_was_too_large(op->context, op->result) &&
+        !slice_equal(buffer_slice(&first), buffer_slice(&again))) {
+        result_free(op->result);
+        *op->result = (struct result){0};
+        result_set_error(op->result, ERROR_FORGOTTEN,
+                         "the command was executed, but its result was too large to keep; this "
+                         "attempt had no effect");
+    }
+    buffer_free(&first);
+    buffer_free(&again);
+}
+
+/* --- numbered commands ----------------------------------------------------------------------- */
+
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
@@ -311,6 +365,9 @@ static void run_and_store(struct operation *op, struct once_session *session, ui
                !operation_was_too_large(op->context, op->result)) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
+        if (keeps_only_marker(op, session, write.kind, encoded.size)) {
+            replace_with_marker(session, sequence, &encoded);
+        }
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));
         buffer_free(&encoded);
     }
@@ -338,6 +395,9 @@ void apply_once(struct operation *op) {
     if (stored != NULL) {
         op->context->code =
             replay_result(op->context, session, sequence, stored, op->result, op->context->error);
+        if (op->result->kind == RESULT_ERROR && op->result->code == ERROR_FORGOTTEN) {
+            answer_from_marker(op, session, sequence);
+        }
         op->result->is_replay = op->context->catalog->state.level >= MACHINE_LEVEL_5;
     } else if (may_run(op->context->executor, session, op->command, sequence, op->result) &&
                follows_predecessors(op, session)) {

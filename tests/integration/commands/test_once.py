@@ -81,6 +81,30 @@ class OnceTest(ClusterTest):
         self.assertEqual(node.call("GET", "k"), b"abcd")
 
     @quick
+    @asan
+    def test_large_results_of_ordered_reads_and_scripts_are_not_kept(self):
+        cluster = self.start_cluster(shards=1)
+        node = cluster.leader_of()
+        once = ("ONCE", open_session(cluster.nodes))
+        value = b"x" * 500_000
+        node.call("SET", "k", value)
+        for n in range(1, 21):
+            self.assertEqual(node.call(*once, n, "AFTER", n - 1, "GET", "k"), value)
+        source = "redis.call('INCR', KEYS[2]) return redis.call('GET', KEYS[1])"
+        script = ("EVAL", source, 2, "k", "runs")
+        self.assertEqual(node.call(*once, 21, "AFTER", 20, *script), value)
+        self.assertEqual(node.call(*once, 22, *script), value)
+        node.kill()
+        node = cluster.leader_of()
+        self.assertEqual(node.call(*once, 20, "AFTER", 19, "GET", "k"), value, "it is unchanged")
+        self.assertEqual(node.call(*once, 23, "AFTER", 21, "SET", "k", "later"), "OK")
+        self.assertEqual(node.call(*once, 1, "AFTER", 0, "GET", "k"), value, "it had room")
+        self.assertEqual(self._error_of(node, *once, 20, "AFTER", 19, "GET", "k"), "FORGOTTEN")
+        self.assertEqual(self._error_of(node, *once, 21, "AFTER", 20, *script), "FORGOTTEN")
+        self.assertEqual(node.call(*once, 22, *script), value, "it had no AFTER")
+        self.assertEqual(node.call("GET", "runs"), b"2")
+
+    @quick
     @sanitizer
     def test_attempts_at_the_same_time(self):
         """All nodes are given the same numbers at once: one of the attempts runs."""
