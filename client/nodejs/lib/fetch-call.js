@@ -18,7 +18,6 @@ class Call {
   place;
   /** @type {number[]} */
   after = NO_NUMBERS; // the sequence numbers of the calls that the current attempt must follow
-  followsUnnamed = false; // The current attempt follows calls of its request without AFTER.
   omitsNumber = false; // A read that cannot go through the log keeps its number, which later calls may have named.
   /** @type {string | undefined} */
   pinnedNode;

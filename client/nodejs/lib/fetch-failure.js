@@ -23,8 +23,6 @@ const TRANSIENT = new Set(['NO_LEADER', 'BUSY', 'STALE', 'TIMEOUT', 'UNREACHABLE
 const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
 const HANDSHAKE = /CERT|^UNABLE_TO_VERIFY|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 
-const OUT_OF_ORDER = 'BUSY a predecessor has not taken effect';
-
 class Failure extends Error {
   prefix = ''; // of a node's error message
   isResult = false; // the command itself failed, so an earlier attempt with the same number had no effect either
@@ -43,15 +41,11 @@ class Failure extends Error {
   }
 
   get isOutOfOrder() {
-    return this.message.startsWith(OUT_OF_ORDER);
+    return this.message.startsWith('BUSY a predecessor has not taken effect');
   }
 
   toError() {
     return errorFor(this.code, this.message);
-  }
-
-  static outOfOrder() {
-    return Failure.ofReply(OUT_OF_ORDER);
   }
 
   /** @param {string} text a command's error reply */

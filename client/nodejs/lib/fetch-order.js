@@ -13,6 +13,7 @@ const { KEPT, shortKey } = require('./short-key.js');
 
 const PREDECESSORS_MAX = 64; // the server's limit
 const LOGGED_READ_BYTES_MAX = 1024 * 1024; // The session keeps up to 2 MiB of such results for retries.
+const BACKLOG_READ_BYTES_MAX = 32 * 1024 * 1024;
 const READ_BYTES_FIRST = 32 * 1024;
 const READ_BYTES_MIN = 256;
 const SCANNED_KEYS_MAX = 256; // If more keys have incomplete calls, a scan waits for all earlier calls.
@@ -73,6 +74,13 @@ class CallOrder {
   #lastClear;
   #count = 0;
   #readBytes = READ_BYTES_FIRST;
+  #hasMeasuredRead = false;
+  #backlogReadBytes;
+
+  /** @param {number} maxReply */
+  constructor(maxReply) {
+    this.#backlogReadBytes = Math.min(BACKLOG_READ_BYTES_MAX, maxReply / 4);
+  }
 
   /**
    * Registers a new call, unless it uses no keys. Returns whether an incomplete call has one of its keys.
@@ -115,7 +123,7 @@ class CallOrder {
   #observePrefix(place, prefix) {
     const isBusy = this.#queues.size > SCANNED_KEYS_MAX;
     const queues = isBusy ? [] : [...this.#queues.values()].filter(({ id, lastWrite }) => lastWrite > 0 && id.startsWith(prefix));
-    place.observed = queues.map(({ last }) => last).reverse(); // The latest call is usually the last one to wait for.
+    place.observed = queues.map(({ last }) => last);
     place.previous = isBusy ? this.#last : undefined;
   }
 
@@ -169,6 +177,7 @@ class CallOrder {
     this.#lastClear = this.#lastClear === place ? place.clear : this.#lastClear;
     if (kind === 'read' && reply !== undefined && isBeforeWrite(place)) {
       this.#readBytes = Math.max(READ_BYTES_MIN + sizeOf(reply), this.#readBytes * 7 / 8);
+      this.#hasMeasuredRead = true;
     }
     Object.assign(place, { isOver: true, claims: [], next: undefined }).wake(); // Observers still follow `previous`.
   }
@@ -210,7 +219,7 @@ class CallOrder {
       return blocker ?? [];
     }
     if (place.observed !== undefined) {
-      return examineObserver(call, place.observed, batch);
+      return observedWrite(place.observed) ?? [];
     }
     // A read that has been sent had no write before it, so the next read has none either.
     const first = place.claims.find(({ previous }) =>
@@ -220,7 +229,7 @@ class CallOrder {
     }
     const isNumbered = call.once !== undefined && !call.omitsNumber;
     const mayGetNumber = call.kind === 'read' && place.batch === undefined && isBeforeWrite(place) &&
-      batch.loggedReads + 1 <= LOGGED_READ_BYTES_MAX / this.#readBytes;
+      batch.loggedReads + 1 <= this.#loggedReadsMax(place);
     if (!hasAfter || !(isNumbered || mayGetNumber)) {
       return first;
     }
@@ -236,6 +245,16 @@ class CallOrder {
       }
     }
     return [...named];
+  }
+
+  /**
+   * A request normally has only as many logged reads as the session can keep for a retry. A long backlog would time out
+   * at that pace, so a request may then take a share of it.
+   * @param {Place} place
+   */
+  #loggedReadsMax({ position }) {
+    const share = this.#hasMeasuredRead ? Math.min((this.#count - position) / 2, this.#backlogReadBytes / this.#readBytes) : 0;
+    return Math.max(LOGGED_READ_BYTES_MAX / this.#readBytes, share);
   }
 
   /**
@@ -261,10 +280,6 @@ class CallOrder {
     if (place === undefined) {
       return;
     }
-    if (place.observed !== undefined) {
-      call.followsUnnamed = predecessors.length > 0;
-      return;
-    }
     predecessors.forEach((other) => (other.isFollowed = true));
     call.after = predecessors.map((other) => other.call.once?.sequence ?? 0);
     const session = call.once?.session ?? predecessors[0]?.call.once?.session;
@@ -282,27 +297,21 @@ class CallOrder {
 }
 
 /**
- * An observer can share the request of its predecessors, because a node runs the commands of a request in order.
- * @param {Call} call
- * @param {(Claim | undefined)[]} observed
- * @param {object} batch
- * @returns {Place | Place[]}
+ * Returns a call that an observer has to wait for: a write, or a read that may itself be waiting for one.
+ * @param {(Claim | undefined)[]} observed loses the claims that no longer matter
  */
-function examineObserver(call, observed, batch) {
-  const predecessors = [];
-  for (let i = 0; i < observed.length; i++) {
-    while (observed[i]?.place.isOver) {
-      observed[i] = observed[i]?.previous;
+function observedWrite(observed) {
+  while (observed.length > 0) {
+    let claim = observed.pop();
+    while (claim?.place.isOver) {
+      claim = claim.previous;
     }
-    const other = observed[i]?.place;
-    if (other !== undefined && (other.isExclusive || other.batch === undefined)) {
-      if (other.batch !== batch || other.call.once === undefined || call.isAlone) {
-        return other;
-      }
-      predecessors.push(other);
+    if (claim !== undefined && (claim.place.isExclusive || claim.place.batch === undefined)) {
+      observed.push(claim);
+      return claim.place;
     }
   }
-  return predecessors;
+  return undefined;
 }
 
 /** @param {Place} place */

@@ -42,7 +42,7 @@ class Pipeline {
   #waiting = new Set(); // for earlier calls on their keys
   /** @type {Attempt[] | undefined} */
   #woken; // while a batch is being taken, the attempts that may be able to follow its calls
-  order = new CallOrder();
+  order;
   #inFlight = 0;
   /** @type {string | undefined} */
   #retryNode; // used instead of the store's node until a call succeeds
@@ -59,6 +59,7 @@ class Pipeline {
     this.#nodes = nodes;
     this.#settings = settings;
     this.scope = scope;
+    this.order = new CallOrder(settings.maxReply);
   }
 
   /**
@@ -177,20 +178,15 @@ class Pipeline {
     this.#inFlight++;
     try {
       const replies = await this.#exchange(node, batch.map(({ call }) => call));
-      let hasRefusal = false;
       for (const { call, resolve, reject } of batch) {
         const own = replies.splice(0, call.replyCount);
-        if (call.followsUnnamed && hasRefusal) {
-          reject(Failure.outOfOrder());
-        } else if (own.at(-1)?.error === undefined) {
+        // In a transaction, the first error explains why EXEC failed.
+        if (own.at(-1)?.error === undefined) {
           this.#retryNode = undefined;
           resolve(own.at(-1));
         } else {
-          // In a transaction, the first error explains why EXEC failed.
           const { error } = own.at(-1).error.startsWith('EXECABORT') ? own.find((reply) => reply?.error) : own.at(-1);
-          const failure = Failure.ofReply(error);
-          hasRefusal ||= call.once !== undefined && !failure.isResult;
-          reject(failure);
+          reject(Failure.ofReply(error));
         }
       }
     } catch (error) {

@@ -153,12 +153,12 @@ test('calls keep their order at a rate limit', async (context) => {
   await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, `random:${key}`, i + 7, 60, unlimited)));
 });
 
-// Returns a store over HTTP, and the bodies of its requests. `exchange` can delay, change or lose a request.
+// Returns a store over HTTP, and the bodies of its requests. `exchange` can delay or lose a request.
 async function spiedStore(exchange = (_, send) => send(), options = {}) {
   const bodies = [];
   const spy = (url, init) => {
     bodies.push(init.body);
-    return exchange(init.body, (body = init.body) => fetch(url, { ...init, body }));
+    return exchange(init.body, () => fetch(url, init));
   };
   const store = await open({ ...PLATFORM, nodes: urls(), stallTimeout: 30000, fetch: spy, ...options });
   const kv = store.project(projectName(), { create: true });
@@ -168,7 +168,8 @@ async function spiedStore(exchange = (_, send) => send(), options = {}) {
 }
 
 test('renewals do not wait for the calls of their holder', async () => {
-  const { promise: released, resolve: release } = /** @type {any} */ (Promise).withResolvers();
+  let release = () => {};
+  const released = new Promise((resolve) => (release = () => resolve(undefined)));
   const { kv } = await spiedStore(async (body, send) => (body.includes('held up') ? released.then(() => send()) : send()));
   const queue = kv.queue('jobs');
   await queue.add(1);
@@ -184,20 +185,20 @@ test('renewals do not wait for the calls of their holder', async () => {
 
 const READ_ONLY_GET = ['EVAL_RO', "return redis.call('GET', KEYS[1])", 1, 'key'];
 
-test('reads that cannot be logged share the request of the writes around them', async () => {
+test('reads that cannot be logged see earlier writes, and do not delay later ones', async () => {
   const { kv, bodies } = await spiedStore();
   const before = bodies.length;
   const reads = times(200, () => Promise.all([kv.incr('key'), kv.command(READ_ONLY_GET)]).then(([, text]) => Number(text)));
-  assert.deepEqual(await Promise.all(reads), times(200, (i) => i + 1));
+  assert.deepEqual((await Promise.all(reads)).filter((seen, i) => seen <= i), []);
   assert.ok(bodies.length - before < 10, `${bodies.length - before} requests`);
 });
 
-test('a read that cannot be logged is repeated if the write before it was refused', async () => {
-  let refusals = 0;
-  const { kv } = await spiedStore((body, send) =>
-    send(body.includes('EVAL_RO') && refusals++ === 0 ? body.replace(/"(\d+)","DONE"/, '"100000","DONE"') : body));
-  assert.deepEqual(await Promise.all([kv.set('key', 7), kv.command(READ_ONLY_GET)]), [undefined, '7']);
-  assert.equal(refusals, 2);
+test('a backlog of large reads between writes takes few requests', async () => {
+  const { kv, bodies } = await spiedStore();
+  await kv.set('key', LARGE);
+  const before = bodies.length;
+  await Promise.all(times(150, () => [kv.expire('key', 100000), kv.get('key').then((value) => assert.equal(value, LARGE))]).flat());
+  assert.ok(bodies.length - before < 15, `${bodies.length - before} requests`);
 });
 
 test('scans follow the writes of more keys than they examine', async () => {
