@@ -92,10 +92,20 @@ static bool replaces_all_keys(const struct verb *verb) {
            strcmp(verb->name, "swapdb") == 0;
 }
 
+/* The renewal of a lock or of a job's lease is conditional on its holder, so it is safe in any
+ * order. If it waited for the holder's other requests, the lease could expire. */
+static bool is_renewal(const struct verb *verb, unsigned argc, const struct slice *argv) {
+    return verb->operation == COMMAND_QEXTEND ||
+           (verb->operation == COMMAND_ATOMIC && argc == 8 &&
+            slice_equal_nocase(argv[1], "EQUAL") && slice_equal_nocase(argv[4], "EXPIRE") &&
+            slice_equal(argv[2], argv[5]));
+}
+
 static bool add_command(struct request *request, unsigned argc, const struct slice *argv) {
     struct order_entry *entry = &request->order;
     const struct verb *verb = verb_resolve_subcommand(verb_find(argv[0]), argc, argv);
-    if (verb == NULL || !verb_accepts_argc(verb, argc) || verb->keys.are_channels) {
+    if (verb == NULL || !verb_accepts_argc(verb, argc) || verb->keys.are_channels ||
+        (request->commands == 0 && is_renewal(verb, argc, argv))) {
         return true;
     }
     if (verb->operation == COMMAND_ATOMIC) {
@@ -104,6 +114,7 @@ static bool add_command(struct request *request, unsigned argc, const struct sli
     if (request->commands == 0) {
         entry->may_be_numbered =
             verb_is_keyed_read(verb) || ((verb->flags & VERB_SCRIPT) != 0 && request->is_write);
+        entry->delays_no_write = request->retry_safe && !entry->may_be_numbered;
     }
     struct verb_keys keys;
     (void)verb_keys_begin(&keys, verb, argc, argv);

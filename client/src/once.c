@@ -276,6 +276,31 @@ enum once_status once_prepare(struct request *request) {
     return ONCE_WAIT;
 }
 
+static struct request *new_close_request(const struct once *once) {
+    ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("CLOSE"), ikv_text(once->id)};
+    struct request *request = request_new(once->project, 3, argv);
+    if (request != NULL) {
+        request->is_write = true;
+        request->retry_safe = true;
+    }
+    return request;
+}
+
+static void ignore_reply(void *data, ikv_reply *reply) {
+    (void)data;
+    (void)reply;
+}
+
+/* No later DONE will acknowledge the results of a retired session, and they would count against the
+ * shard's limit until it expires. */
+static void close_retired(const struct once *once) {
+    ikv_client *client = once->shard->client;
+    struct request *request = once->is_expired || client->stopping ? NULL : new_close_request(once);
+    if (request != NULL) {
+        request_submit_internal(client, request, client->options.timeout_ms, ignore_reply, NULL);
+    }
+}
+
 void once_finish(struct request *request) {
     struct once *once = request->once;
     if (once == NULL) {
@@ -287,6 +312,9 @@ void once_finish(struct request *request) {
     request->once = NULL;
     bool can_resume = shard->once == once && !once->is_expired && !shard->client->stopping;
     uint64_t room = can_resume ? lowest_pending_sequence(once) - lowest : 0;
+    if (shard->once != once && list_empty(&once->pending)) {
+        close_retired(once);
+    }
     once_unref(once);
     /* One waiting write resumes for each number by which the window has advanced. They resume in
      * the next iteration, because the caller has not finished yet. */
@@ -348,9 +376,11 @@ bool once_switch_session(struct request *request, const char *text) {
     return true;
 }
 
-/* A read can go through the log only with AFTER, so it names the number 0 if it has to. */
+/* AFTER lets a read go through the log, and lets the shard drop a large result of a read or a
+ * script. These requests therefore name the number 0 if they have no predecessor. */
 static bool has_after(const struct request *request) {
-    return request->order.n_after > 0 || request->order.is_logged_read;
+    return request->order.n_after > 0 || request->order.is_logged_read ||
+           request->order.is_numbered_script;
 }
 
 unsigned once_argc(const struct request *request) {
@@ -404,11 +434,8 @@ void once_close_all(ikv_client *client, unsigned *left) {
         if (once == NULL || once->is_expired || !leader_is_connected(once)) {
             continue; /* a session that is not closed expires on the server */
         }
-        ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("CLOSE"), ikv_text(once->id)};
-        struct request *request = request_new(once->project, 3, argv);
+        struct request *request = new_close_request(once);
         if (request != NULL) {
-            request->is_write = true;
-            request->retry_safe = true;
             request->no_retry = true;
             (*left)++;
             request_submit_internal(client, request, CLOSE_TIMEOUT_MS, on_close_reply, left);

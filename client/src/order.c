@@ -7,8 +7,8 @@
 
 enum {
     PROBE_INTERVAL_MS = 10000,
-    /* The session stores the results of logged reads, and all projects of a shard share its 4 MiB.
-     */
+    /* A session keeps 2 MiB of the results of logged reads. Beyond that, a read fails if its reply
+     * is lost and a later write has changed its result. */
     LOGGED_READ_BYTES_MAX = 1024 * 1024,
     READ_BYTES_FIRST = 32 * 1024,
     READ_BYTES_MIN = 256,
@@ -66,9 +66,7 @@ static void on_probe_reply(void *data, ikv_reply *reply) {
 static void probe(struct ikv_project *project) {
     ikv_client *client = project->client;
     ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("ORDERED")};
-    if (client->order.support == ORDER_SUPPORTED || project->order.is_probing || client->stopping ||
-        (client->order.support == ORDER_UNSUPPORTED &&
-         client->now_ms < client->order.next_probe_ms)) {
+    if (client->order.support == ORDER_SUPPORTED || project->order.is_probing || client->stopping) {
         return;
     }
     struct request *request = request_new(project, 2, argv);
@@ -76,7 +74,6 @@ static void probe(struct ikv_project *project) {
         request->retry_safe = true;
         request->to_leader = true;
         project->order.is_probing = true;
-        client->order.next_probe_ms = client->now_ms + PROBE_INTERVAL_MS;
         project_ref(project);
         request_submit_internal(client, request, client->options.timeout_ms, on_probe_reply,
                                 project);
@@ -115,6 +112,7 @@ static void link_claim(struct request *request, struct claim *claim) {
     if (last != NULL) {
         hash_table_remove(&handle->last_claims, &last->node);
         last->next = claim;
+        claim->write = last->request->order.is_exclusive ? last : last->write;
     }
     claim->request = request;
     claim->previous = last;
@@ -126,6 +124,9 @@ static void link_claim(struct request *request, struct claim *claim) {
 }
 
 static void unlink_claim(struct handle_order *handle, struct claim *claim) {
+    for (struct claim *at = claim->next; at != NULL && at->write == claim; at = at->next) {
+        at->write = claim->write;
+    }
     if (claim->previous != NULL) {
         claim->previous->next = claim->next;
     }
@@ -254,12 +255,12 @@ static struct request *last_write_under_prefix(const struct request *scan) {
     return NULL;
 }
 
-/* A read that has been routed had no write before it, so the next read has none either. */
 static struct request *predecessor_of(const struct claim *claim, bool is_exclusive) {
-    struct request *other = claim->previous != NULL ? claim->previous->request : NULL;
-    bool is_independent =
-        other == NULL || (!is_exclusive && !other->order.is_exclusive && other->order.attempt != 0);
-    return is_independent ? NULL : other;
+    const struct claim *other = is_exclusive ? claim->previous : claim->write;
+    while (other != NULL && other->request->order.delays_no_write) {
+        other = other->previous;
+    }
+    return other != NULL ? other->request : NULL;
 }
 
 /* After a failed attempt, the request can succeed only if its predecessor has had a new one. A
@@ -316,7 +317,7 @@ static struct request *blocker_of_keys(struct request *request) {
     struct request *blocker =
         find_blocker(request, entry->is_exclusive, may_name, &has_predecessor);
     if (blocker == NULL && is_script && is_supported && (has_predecessor || entry->was_held)) {
-        request->wants_idempotency = true;
+        request->wants_idempotency = entry->is_numbered_script = true;
     }
     /* A retried read that no longer follows a write should not depend on what writes need. */
     if (entry->is_logged_read && !has_predecessor && !request->maybe_applied) {
@@ -354,10 +355,6 @@ static bool holds_without_support(struct request *request) {
         return true;
     }
     set_held(request, false);
-    if (!client->once_unsupported && client->now_ms >= client->order.next_probe_ms &&
-        entry->n_claims > 0 && predecessor_of(entry->claims, entry->is_exclusive) != NULL) {
-        probe(request->project);
-    }
     return false;
 }
 
@@ -366,6 +363,12 @@ bool order_holds(struct request *request) {
         return false;
     }
     request->order.is_underway = false;
+    /* The level may have been raised, so the next conflict waits for a new answer. */
+    struct client_order *order = &request->client->order;
+    if (order->support == ORDER_UNSUPPORTED && !request->client->once_unsupported &&
+        request->client->now_ms >= order->next_probe_ms) {
+        order->support = ORDER_UNKNOWN;
+    }
     if (is_unsupported(request->client)) {
         return holds_without_support(request);
     }
@@ -375,10 +378,7 @@ bool order_holds(struct request *request) {
         return false;
     }
     request_wait(request, &blocker->order.waiters);
-    /* A handle that only reads needs no answer, and may lack the permission to ask. */
-    if (request->order.is_exclusive || blocker->order.is_exclusive) {
-        probe(request->project);
-    }
+    probe(request->project);
     return true;
 }
 
@@ -446,7 +446,7 @@ bool order_start_attempt(struct request *request) {
 
 bool order_recover(struct request *request, const char *text, bool is_access_error) {
     struct order_entry *entry = &request->order;
-    bool has_named = entry->n_after > 0 || entry->is_logged_read;
+    bool has_named = entry->n_after > 0 || entry->is_logged_read || entry->is_numbered_script;
     if (entry->scope == ORDER_NONE || !has_named) {
         return false;
     }
@@ -462,6 +462,9 @@ bool order_recover(struct request *request, const char *text, bool is_access_err
     if (reason != REASON_OUT_OF_ORDER && entry->is_logged_read) {
         set_logged(request, false); /* It keeps its number, which later requests may have named. */
     }
+    if (reason == REASON_LEVEL_REQUIRED) {
+        entry->is_numbered_script = false; /* The next attempt must be able to omit AFTER. */
+    }
     entry->is_underway = false;
     request_wait(request, &request->client->to_route);
     return true;
@@ -473,7 +476,7 @@ void order_remove(struct request *request) {
         return;
     }
     struct handle_order *handle = handle_of(request);
-    bool is_read = entry->is_logged_read || !entry->is_exclusive;
+    bool is_read = entry->is_logged_read || (!entry->is_exclusive && !entry->delays_no_write);
     if (is_read && entry->has_later_write && request->reply.error == IKV_OK) {
         note_read_size(handle, ikv_reply_value(&request->reply));
     }

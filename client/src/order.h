@@ -9,6 +9,7 @@
  * Only a request with a sequence number can name others or be named, so the rest wait for replies.
  * Scripts and reads normally have none. To keep a busy key from costing a round trip for each
  * request, a script gets one if it meets another request, and a read if it is between two writes.
+ * Later writes do not wait for a scan or another read that cannot go through the log.
  *
  * A cluster below feature level 8 lacks AFTER. Requests are then sent at once, in no certain order.
  */

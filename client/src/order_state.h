@@ -8,6 +8,7 @@
 struct claim {
     struct hash_node node; /* Only the key's last claim is in handle_order.last_claims. */
     struct claim *previous, *next;
+    struct claim *write;     /* the nearest earlier claim of a write, or NULL */
     struct request *request; /* NULL if another claim of the request has the same key */
     struct slice key;        /* in the request's body */
     uint64_t after; /* the predecessor's sequence number that the current attempt names, or 0 */
@@ -25,6 +26,8 @@ struct order_entry {
     bool is_exclusive;    /* It is a write, or a read that has been sent through the log. */
     bool may_be_numbered; /* It is a script or a read that gets a sequence number on demand. */
     bool is_logged_read;
+    bool is_numbered_script;
+    bool delays_no_write; /* It is a read that cannot go through the log. */
     bool has_later_write; /* It is a read, and a write of one of its keys waits for it. */
     bool is_held;         /* It waits for an earlier request, or is about to check again. */
     bool was_held;
