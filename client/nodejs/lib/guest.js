@@ -22,7 +22,8 @@ async function connectGuest(channel, options) {
   const welcome = await link.greet(timeout);
   const values = options?.values ?? welcome.values;
   const leading = new Kv(link, LINEARIZABLE, welcome.project, 0, { values });
-  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: welcome.linearizable === true ? undefined : () => /** @type {any} */ (leading) });
+  const leadingOf = /** @type {any} */ (welcome.linearizable === true ? undefined : () => leading);
+  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: leadingOf });
   return Object.assign(kv, { close: () => link.close(), drain: () => link.drain() });
 }
 

@@ -198,7 +198,8 @@ test('a backlog of large reads between writes takes few requests', async () => {
   await kv.set('key', LARGE);
   const before = bodies.length;
   await Promise.all(times(150, () => [kv.expire('key', 100000), kv.get('key').then((value) => assert.equal(value, LARGE))]).flat());
-  assert.ok(bodies.length - before < 15, `${bodies.length - before} requests`);
+  // Halving the backlog takes about 15 requests, whereas 1 MiB at a time would take 60.
+  assert.ok(bodies.length - before < 30, `${bodies.length - before} requests`);
 });
 
 test('scans follow the writes of more keys than they examine', async () => {
