@@ -97,6 +97,10 @@ module.exports = {
     };
     await record('getOrSet', kv.getOrSet(key, load).catch((error) => (error === failure ? undefined : Promise.reject(error))), { key });
     await record('cached', kv.get(key).then((value) => value ?? undefined), { key });
+    // A deletion during the load must keep the loaded value from being stored.
+    const own = `${owner}:invalidated:${id}:`;
+    const calls = [kv.getOrSet(own, () => sleep(id % 50, 1)), id % 2 === 0 ? kv.delete(own) : kv.deletePrefix(own)];
+    await record('invalidated', Promise.all(calls).then(() => kv.has(own)), { expected: false });
   },
 
   // One invocation in 64 has enough keys to need several steps. The key that equals the stem must survive.
@@ -108,6 +112,11 @@ module.exports = {
       if (await record('deletePrefix', kv.deletePrefix(`${stem}:`), { expected: keys.length })) {
         await record('count', kv.count(`${stem}:`), { expected: 0 });
         await record('delete', kv.delete(stem), { expected: true });
+        // An unawaited deletion must follow the write before it, and spare the write after it.
+        const [before, after] = keys;
+        const calls = [kv.set(before, 2), kv.deletePrefix(`${stem}:`), kv.set(after, 3)];
+        await record('spared', Promise.all(calls).then(() => kv.getMany([before, after])), { expected: [null, 3] });
+        await record('delete', kv.delete(after));
       }
     }
   },
