@@ -96,6 +96,18 @@ class NodePackage(ClusterTest):
         result = PACKAGE.run_tool("node", "test/earlier-cluster.mjs", folder, *addresses, timeout_s=240)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
+    def test_an_open_store_notices_feature_level_8(self):
+        build()
+        cluster = self.make_cluster(1, shards=1)
+        node = cluster[1]
+        node.binary = build_release("2cf15cd1")
+        cluster.start().wait_newest_level()
+        node.stop()
+        node.binary = None
+        cluster.start()
+        result = PACKAGE.run_tool("node", "test/raised-level.cjs", f"{node.host}:{node.port}")
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     def test_the_file_of_a_memory_kv_is_an_export(self):
         cluster = self.start_cluster(1, shards=1)
         cluster.wait_newest_level()
