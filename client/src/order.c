@@ -12,6 +12,7 @@ enum {
     LOGGED_READ_BYTES_MAX = 1024 * 1024,
     READ_BYTES_FIRST = 32 * 1024,
     READ_BYTES_MIN = 256,
+    COMPARED_REQUESTS_MAX = 256,
     KEPT_BUCKETS_MAX = 256
 };
 
@@ -243,12 +244,17 @@ static bool writes_under(const struct request *request, struct slice prefix) {
     return false;
 }
 
+/* Many scans behind many writes would take quadratic time, so a scan compares its prefix only with
+ * the latest requests, and waits for any write before those. */
 static struct request *last_write_under_prefix(const struct request *scan) {
     const struct list_node *requests = &handle_of(scan)->requests;
+    struct slice prefix = scan->order.first_claim.key;
+    unsigned n_compared = 0;
     for (const struct list_node *at = requests->prev; at != requests; at = at->prev) {
         struct request *other = LIST_ENTRY(at, struct request, order.link);
         if (other->order.position < scan->order.position &&
-            writes_under(other, scan->order.first_claim.key)) {
+            (n_compared++ < COMPARED_REQUESTS_MAX ? writes_under(other, prefix)
+                                                  : other->order.is_exclusive)) {
             return other;
         }
     }

@@ -94,3 +94,10 @@ test('a read-only script sees earlier writes, and does not delay later ones', as
   await assertOvertakes(kv.set('b', 2), slow);
   assert.equal(Number(await script), 59);
 });
+
+test('a scan sees a write under its prefix that many other writes follow', async () => {
+  const kv = newKv();
+  const writes = [slowWrites((value) => kv.set('a', value)), kv.setMany({ a: 1, 'new:key': 1 }), ...times(600, (i) => kv.set(`other:${i}`, i))];
+  assert.equal(await kv.count('new:'), 1);
+  await Promise.all(writes);
+});
