@@ -13,10 +13,12 @@ const { LockQueues } = require('./lock-queue.js');
 const { takeLock } = require('./lock.js');
 const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
-const { countPrefix, deletePrefix } = require('./prefix.js');
+const { countPrefix, PrefixDeletion } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
+const { QueueOrder } = require('./queue-order.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
+const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream } = require('./streams.js');
@@ -31,6 +33,12 @@ const RANGE = ['start', 'end', 'reverse'];
 const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
 const WATCH = ['from', 'signal', 'values'];
 const WATCH_KEYS = ['signal'];
+// For each operation on one key, a command that uses the key in the same way.
+const COMMAND_OF = new Map([
+  ...[Op.GET, Op.GET_BYTES, Op.GET_VERSION, Op.HAS, Op.TTL].map((op) => [op, 'GET']),
+  ...[Op.SET, Op.DELETE, Op.INCREMENT, Op.CAS, Op.CAS_DELETE].map((op) => [op, 'SET']),
+  [Op.CLEAR, 'FLUSHDB'],
+]);
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -200,17 +208,21 @@ class Kv {
   #timeout;
   #encode;
   #leading; // gives the same keys, read at the shard's leader
+  #isLinearizable;
   #token;
   #lockQueues;
+  #queueOrder;
   #misses;
+  #running = new RunningCalls();
   #changes;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '' } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
-    this.#leading = leading;
+    this.#isLinearizable = leading === undefined;
+    this.#leading = leading ?? (() => this);
     this.#token = token;
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
@@ -224,6 +236,7 @@ class Kv {
       token: kv.#token,
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
+      isLinearizable: kv.#isLinearizable,
       linearizable: () => Kv.rawAccess(kv.#leading()),
       command: (words, options) => new Promise((resolve, reject) => {
         kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
@@ -243,7 +256,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined) {
+      if (options === undefined && this.#running.isIdle) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -257,7 +270,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined) {
+      if (options === undefined && this.#running.isIdle) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -328,6 +341,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => [['MGET', ...checked]]);
       this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
   }
@@ -355,6 +369,7 @@ class Kv {
         all.forEach(([key]) => this.#batch.piece(key));
         all.forEach(([, text]) => this.#batch.piece(text));
       };
+      this.#precede(() => all.map(([key]) => ['SET', key]));
       this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
     });
   }
@@ -375,6 +390,7 @@ class Kv {
         words.forEach((word) => this.#batch.piece(word));
       }
     };
+    this.#precede(() => commands);
     this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
@@ -387,6 +403,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => [['DEL', ...checked]]);
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
   }
@@ -398,7 +415,12 @@ class Kv {
       throw new TypeError('deletePrefix() needs a prefix that is not empty; use clear() to delete all keys');
     }
     const limits = optionsOf(options);
-    return deletePrefix(this.#leading().#streamLink(limits).ask, this.#streamLink(limits).ask, prefix);
+    checkLimits(limits);
+    const leading = this.#leading();
+    const { ask } = this.#streamLink(limits);
+    const deletion = new PrefixDeletion((words) => this.#running.asOwnRequest(() => ask(words)), prefix);
+    const count = deletion.run(leading.#streamLink(limits).ask, leading !== this);
+    return count.finally(this.#running.addDeletion(deletion, prefix));
   }
 
   async count(prefix, options) {
@@ -437,7 +459,12 @@ class Kv {
 
   async getStream(key, options) {
     const given = optionsOf(options) ?? undefined;
-    return getStream(this.#leading().#streamLink(given), check.key(key), check.signal(given?.signal));
+    check.key(key);
+    const leading = this.#leading();
+    if (leading !== this) {
+      await this.has(key, given); // The other handle would not wait for the earlier writes of this one.
+    }
+    return getStream(leading.#streamLink(given), key, check.signal(given?.signal));
   }
 
   async setStream(key, source, ttl, options) {
@@ -507,10 +534,15 @@ class Kv {
     const ttlMs = check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
-    const text = (await this.getText(key, { timeout, signal })) ?? (await this.#missesOfKeys().resolve({
-      key, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
-    }));
-    return toJson(text, key);
+    const stored = this.getText(key, { timeout, signal });
+    const generation = this.#running.beginLoad(key);
+    try {
+      return toJson((await stored) ?? (await this.#missesOfKeys().resolve({
+        key, generation, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
+      })), key);
+    } finally {
+      this.#running.endLoad(generation);
+    }
   }
 
   #missesOfKeys() {
@@ -520,7 +552,7 @@ class Kv {
       readMany: leading.getManyText,
       ask: (words, limits) => this.#askNewer(Op.COMMAND, words, limits),
       transact: (commands, limits) => new Promise((resolve, reject) => {
-        this.#transaction(commands, limits, resolve, reject, toAnswers);
+        this.#running.asOwnRequest(() => this.#transaction(commands, limits, resolve, reject, toAnswers));
       }),
       track: (...lease) => this.#batch.trackLock?.(...lease),
       changes: leading.#keyChanges(),
@@ -542,13 +574,16 @@ class Kv {
       changes: kv.#keyChanges(),
     });
     const track = (...lock) => this.#batch.trackLock?.(...lock);
-    return takeLock({ kv, queues: kv.#lockQueues, track }, name, options, this.#timeout || this.#batch.timeout);
+    return takeLock({ kv: { atomic: () => this.atomic(), has: kv.has }, queues: kv.#lockQueues, track }, name, options, this.#timeout || this.#batch.timeout);
   }
 
   queue(name) {
     const kv = this.#leading();
+    const write = (words, limits) => this.#askNewer(Op.COMMAND, words, limits);
+    const read = (words, limits) => kv.#askNewer(Op.COMMAND, words, limits);
+    const order = kv === this ? undefined : (this.#queueOrder ??= new QueueOrder(write, read, this.#timeout || this.#batch.timeout));
     return new Queue({
-      ask: (words, limits) => kv.#askNewer(Op.COMMAND, words, limits),
+      ask: order === undefined ? write : (words, limits) => order.ask(words, limits),
       encode: this.#encode,
       decode: toJson,
       changes: kv.#keyChanges(),
@@ -738,6 +773,7 @@ class Kv {
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND, extra = 0) {
     const pieces = () => words.forEach((word) => this.#batch.piece(word));
+    this.#precede(() => [words]);
     this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode, extra);
   }
 
@@ -751,10 +787,19 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
+  #precede(commandsOf) {
+    if (!this.#running.isIdle) {
+      this.#running.precede(commandsOf());
+    }
+  }
+
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
+    if (!this.#running.isIdle && COMMAND_OF.has(op)) {
+      this.#running.precede([[COMMAND_OF.get(op), key]]);
+    }
     const batch = this.#batch;
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
