@@ -1,6 +1,6 @@
 - name: Read the size of the host's memory
   ansible.builtin.command:
-    argv: [sed, -n, 's/^MemTotal: *\([0-9]*\) kB$/\1/p', /proc/meminfo]
+    argv: [awk, '/^MemTotal:/ { print $2 }', /proc/meminfo]
   register: invoke_kv_memory_kib
   changed_when: false
   check_mode: false
