@@ -64,10 +64,24 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
     return other;
 }
 
+/* Refuses a command that would take a project too far beyond its quota during a savepoint. */
+static bool admit_deferred(struct operation *op, uint64_t growth) {
+    struct savepoint *savepoint = op->context->keyspace->savepoint;
+    savepoint->requested_bytes += growth;
+    if (op->context->catalog->state.level < MACHINE_LEVEL_8) {
+        return true;
+    }
+    uint64_t base_bytes = 0;
+    for (struct project *each = operation_owner(op); each != NULL; each = project_next_live(each)) {
+        base_bytes += savepoint->base_bytes[each->database];
+    }
+    return quota_admit_temporarily(op, base_bytes, growth);
+}
+
 static inline bool admit_growth(struct operation *op, uint64_t growth) {
     const struct savepoint *savepoint = op->context->keyspace->savepoint;
     return savepoint != NULL && savepoint->defers_quota && !op->context->ignores_quota
-               ? savepoint_admit_deferred(op, growth)
+               ? admit_deferred(op, growth)
                : quota_admit(op, growth);
 }
 

@@ -94,19 +94,6 @@ void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
 
 /* ---- the quota ---- */
 
-bool savepoint_admit_deferred(struct operation *op, uint64_t growth) {
-    struct savepoint *savepoint = op->context->keyspace->savepoint;
-    savepoint->requested_bytes += growth;
-    if (op->context->catalog->state.level < MACHINE_LEVEL_8) {
-        return true;
-    }
-    uint64_t base_bytes = 0;
-    for (struct project *each = operation_owner(op); each != NULL; each = project_next_live(each)) {
-        base_bytes += savepoint->base_bytes[each->database];
-    }
-    return quota_admit_temporarily(op, base_bytes, growth);
-}
-
 /* The replacement's own check sees the earlier writes, which no quota has checked and which later
  * writes can undo. It therefore counts toward the net growth, unless it may exceed the quota. Below
  * feature level 8, the replacement and the other writes are checked separately. */

@@ -31,8 +31,6 @@ struct savepoint {
 
 /* The struct need not be initialized. It is keyspace.savepoint until the commit or rollback. */
 void savepoint_begin(struct operation *op, struct savepoint *savepoint);
-/* Refuses a command that would take a project too far beyond its quota during the deferral. */
-bool savepoint_admit_deferred(struct operation *op, uint64_t growth);
 /* Records that the databases whose bits are set were replaced. */
 void savepoint_note_replacement(struct operation *op, unsigned replaced, bool overdraws);
 /* Ends the deferral, and refuses the request unless its net growth fits the quota. */
