@@ -8,7 +8,7 @@
 #include "node/process/logging.h"
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/memory.h"
+#include "node/sessions/state/memory.h"
 
 enum {
     /* Large values are read in parts, so that heartbeats can be sent in between. The size of a read

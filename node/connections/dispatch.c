@@ -9,10 +9,10 @@
 #include "node/sessions/context.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/taps.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/state/memory.h"
 #include "node/sessions/tracking/tracking.h"
 
 /* A blocked session reads ahead until its input uses this much memory. Otherwise a pipelined

@@ -9,7 +9,7 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/memory.h"
+#include "node/sessions/state/memory.h"
 
 enum {
     SCAN_INTERVAL_MS = 1000,

@@ -6,8 +6,8 @@
 #include "node/connections/receive_timer.h"
 #include "node/lsm/row/digest.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/state/memory.h"
 #include "protocol/frame.h"
 
 /* Replies stay in their lane, where they count against their project, while the connection has this

@@ -7,12 +7,12 @@
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/state/memory.h"
 #include "node/sessions/tracking/redirect_target.h"
 #include "node/sessions/tracking/tracking.h"
 

@@ -4,10 +4,10 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/statistics.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/memory.h"
 
 /* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
 enum { WATCHING_COMMANDS_MIN = 64 };

@@ -6,8 +6,8 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/waiters_internal.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
+#include "node/sessions/state/memory.h"
 
 /* An idle waiter probes at this interval to detect a partition, or a revocation that the feed has
  * missed. The times are rounded, so that the probes share their leadership checks. */

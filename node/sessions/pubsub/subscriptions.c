@@ -4,11 +4,11 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/project_read.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/memory.h"
 
 /* One subscription to a channel or pattern. */
 struct name {

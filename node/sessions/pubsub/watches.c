@@ -5,9 +5,9 @@
 #include "base/mem.h"
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/call.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
+#include "node/sessions/state/memory.h"
 
 static void push_watched(struct watch *watch, uint64_t index, struct slice kind, struct slice key) {
     struct session *session = watch->session;

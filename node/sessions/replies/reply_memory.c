@@ -1,7 +1,7 @@
 #include "node/sessions/replies/reply_memory.h"
 
 #include "base/fair_share.h"
-#include "node/sessions/memory.h"
+#include "node/sessions/state/memory.h"
 
 enum {
     CHECK_DEADLINES_MS = 100,

@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 #include "node/sessions/call.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/state/memory.h"
 
 /* More than one, so that a table shrinks when its project's share of memory does. */
 enum { EVICTIONS_PER_KEY = 2 };

@@ -1,8 +1,8 @@
 #include "node/sessions/tracking/key_table.h"
 
 #include "base/mem.h"
-#include "node/sessions/memory.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/memory.h"
 
 enum { TABLE_BYTES_MAX = 32 << 20 };
 

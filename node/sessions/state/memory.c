@@ -1,4 +1,4 @@
-#include "node/sessions/memory.h"
+#include "node/sessions/state/memory.h"
 
 #include "node/sessions/shared/project_limits.h"
 
