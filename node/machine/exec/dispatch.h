@@ -59,6 +59,13 @@ static inline bool needs_savepoint(const struct operation *op) {
            op->context->catalog->state.level >= MACHINE_LEVEL_7;
 }
 
+/* In a log entry, only a savepoint lets the budget stop a read (ONCE ... AFTER) between keys. */
+static inline bool read_needs_savepoint(const struct operation_context *context) {
+    const struct keyspace *keyspace = context->keyspace;
+    return keyspace->is_applying && !keyspace->is_mirror && keyspace->savepoint == NULL &&
+           context->catalog->state.level >= MACHINE_LEVEL_8;
+}
+
 /* Returns true if a nested command has reached a limit that rolls back its whole request. Its error
  * then becomes the request's result. */
 static inline bool operation_fail_at_limit(struct operation *request, struct result *nested) {
@@ -93,7 +100,11 @@ static inline void operation_execute(struct operation *op) {
     }
     bool is_counted = owner != NULL && !command_has_trait(command->kind, TRAIT_UNCOUNTED);
     if (!command_is_write(command->kind)) {
-        operation_call(op);
+        if (read_needs_savepoint(context)) {
+            operation_call_all_or_nothing(op);
+        } else {
+            operation_call(op);
+        }
         if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
             request_rate_add(&owner->rate, 1, catalog_now_ms(context->catalog));
         }

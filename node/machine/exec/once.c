@@ -307,13 +307,21 @@ static bool follows_predecessors(struct operation *op, const struct once_session
  * error whose text is the result's hash. */
 enum { ALWAYS_KEPT_BYTES = 64 };
 
+/* An idle session keeps its last results until it expires, and one payer has many sessions. */
+static bool has_spare_room(const struct once_session *session, size_t size) {
+    const struct once_usage all =
+        session->payer != NULL ? session->payer->use : (struct once_usage){0};
+    return session->bytes + size <= LIMIT_ONCE_SESSION_BYTES / 2 &&
+           all.memory + all.disk + size <= LIMIT_ONCE_PROJECT_BYTES / 4;
+}
+
 static bool keeps_only_marker(const struct operation *op, const struct once_session *session,
                               enum command_kind kind, size_t size) {
     /* The effects of a transaction with a script have another kind of result. */
     bool is_script = command_is_script_effects(kind) && op->result->kind == RESULT_REPLY;
     return (is_script || !command_is_write(kind)) &&
            command_once_predecessors(op->command).size > 0 && size > ALWAYS_KEPT_BYTES &&
-           session->bytes + size > LIMIT_ONCE_SESSION_BYTES / 2;
+           !has_spare_room(session, size);
 }
 
 static void replace_with_marker(const struct once_session *session, uint64_t sequence,
@@ -336,7 +344,10 @@ static void answer_from_marker(struct operation *op, const struct once_session *
     if (!command_is_write(command.kind)) {
         result_free(op->result);
         *op->result = (struct result){0};
+        /* A retry must change nothing, so it does not purge the expired keys that it meets. */
+        op->context->keyspace->keeps_expired = true;
         operation_run(op->context, &command, op->result);
+        op->context->keyspace->keeps_expired = false;
         result_encode(&again, op->result);
         replace_with_marker(session, sequence, &again);
     }

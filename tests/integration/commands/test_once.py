@@ -104,6 +104,44 @@ class OnceTest(ClusterTest):
         self.assertEqual(node.call(*once, 22, *script), value, "it had no AFTER")
         self.assertEqual(node.call("GET", "runs"), b"2")
 
+    def test_ordered_reads_of_idle_sessions_leave_room_for_writes(self):
+        node = self.start_cluster(1, shards=1).leader_of()
+        node.call("SET", "k", b"x" * 2_000_000)
+        for _ in range(140):
+            session = open_session([node])
+            self.assertEqual(len(node.call("ONCE", session, 1, "AFTER", 0, "GET", "k")), 2_000_000)
+        self.assertEqual(node.call("ONCE", session, 2, "INCR", "n"), 1)
+
+    @quick
+    @asan
+    def test_an_ordered_read_has_the_work_limit(self):
+        node = self.start_cluster(1, shards=1).leader_of()
+        once = ("ONCE", open_session([node]))
+        node.call("SET", "k", 1)
+        node.call("PROJECT", "SET-LIMITS", "default", "WORK", 1000000)
+        for prefix in ((), (*once, 1, "AFTER", 0)):
+            with self.assertRaisesRegex(ReplyError, "max_work"):
+                node.call(*prefix, "EXISTS", *range(200_000))
+        self.assertEqual(node.call(*once, 2, "AFTER", 1, "EXISTS", *["k"] * 100), 100)
+
+    @quick
+    def test_a_retried_read_purges_no_key(self):
+        """The checked server stops if a retry changes anything."""
+        node = self.start_cluster(1, shards=1).leader_of()
+        once = ("ONCE", open_session([node]))
+        node.call("SET", "large", b"x" * 2_200_000)
+        with node.client() as client:
+            for n in range(1, 21):
+                read = (*once, n, "AFTER", 0, "MGET", "large", "short")
+                self.assertIsNone(client.call(*read)[1])
+                client.call("SET", "short", 1, "PX", 2)
+                time.sleep(0.003)  # The key expires, but the leader rarely purges it so soon.
+                try:
+                    self.assertIsNone(client.call(*read)[1])
+                except ReplyError as error:
+                    self.assertEqual(error.code, "FORGOTTEN")
+                client.call("DEL", "short")
+
     @quick
     @sanitizer
     def test_attempts_at_the_same_time(self):
