@@ -349,9 +349,15 @@ IKV_API int ikv_project_create_on_use(ikv_project *project);
 /* From now on, requests of this handle that share a key take effect in the order in which they were
  * submitted, unless the earlier one ends with IKV_ERR_UNKNOWN_OUTCOME. They are still pipelined,
  * and other keys do not wait. A clear counts as a write of every key, a scan sees the earlier
- * writes under its prefix, and eventual reads are exempt. This has an effect only with feature
- * level 8 and IKV_OPTION_EXACTLY_ONCE. ikv_project_select() copies the setting. Errors:
- * IKV_ERR_INVALID. */
+ * writes under its prefix, and eventual reads are exempt.
+ *
+ * Renewals are exempt too: QEXTEND, and ATOMIC with only an EQUAL and an EXPIRE of the same key.
+ * Reads that cannot go through the log (EVAL_RO, EVALSHA_RO, XREAD, ELEMENTS and subcommands such
+ * as XINFO STREAM) wait for the earlier writes of their keys. Later writes do not wait for such a
+ * read or for a scan, which may therefore see them.
+ *
+ * This has an effect only with feature level 8 and IKV_OPTION_EXACTLY_ONCE. ikv_project_select()
+ * copies the setting. Errors: IKV_ERR_INVALID. */
 IKV_API int ikv_project_keep_order(ikv_project *project);
 /* Frees the handle. In-flight requests continue. NULL is ignored. */
 IKV_API void ikv_project_close(ikv_project *project);

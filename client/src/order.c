@@ -10,6 +10,10 @@ enum {
     /* A session keeps 2 MiB of the results of logged reads. Beyond that, a read fails if its reply
      * is lost and a later write has changed its result. */
     LOGGED_READ_BYTES_MAX = 1024 * 1024,
+    /* That limit applies to each round trip, so a backlog on a slow link would time out. A read
+     * that has waited this long accepts the risk, up to a limit that spares other writes. */
+    LATE_READ_MS = 100,
+    LATE_READ_BYTES_MAX = 16 * 1024 * 1024,
     READ_BYTES_FIRST = 32 * 1024,
     READ_BYTES_MIN = 256,
     COMPARED_REQUESTS_MAX = 256,
@@ -159,6 +163,7 @@ bool order_add(struct request *request) {
     }
     struct handle_order *handle = handle_of(request);
     entry->position = ++handle->counter;
+    entry->added_ms = request->client->now_ms;
     entry->is_exclusive = !request->retry_safe;
     list_init(&entry->waiters);
     list_init(&entry->link);
@@ -194,9 +199,11 @@ static size_t read_bytes_of(const struct handle_order *handle) {
 
 static bool should_be_logged(const struct request *request) {
     const struct handle_order *handle = handle_of(request);
+    bool is_late = request->client->now_ms >= request->order.added_ms + LATE_READ_MS;
+    size_t max_bytes = is_late ? LATE_READ_BYTES_MAX : LOGGED_READ_BYTES_MAX;
     return request->order.has_later_write && request->order.may_be_numbered &&
            !request->order.is_exclusive && request->order.attempt == 0 &&
-           handle->n_logged_reads < LOGGED_READ_BYTES_MAX / read_bytes_of(handle);
+           handle->n_logged_reads < max_bytes / read_bytes_of(handle);
 }
 
 static size_t size_of(const ikv_value *value) {

@@ -38,6 +38,7 @@ struct order_entry {
     uint32_t n_settled;          /* This many leading claims have nothing left to wait for. */
     uint32_t n_after;            /* the claims whose `after` is set */
     uint64_t position;           /* in the order of the handle's calls */
+    uint64_t added_ms;           /* when it took that position */
     uint64_t attempt;            /* handle_order.counter when it was last routed, or 0 */
     struct list_node link;       /* in handle_order.requests, unless it is a scan */
     struct list_node clear_link; /* in handle_order.clears */

@@ -50,6 +50,17 @@ test('large reads after small ones do not fill the session', async () => {
   assert.equal(await refusals(), before);
 });
 
+test('a backlog of large reads between writes joins the pipeline', async () => {
+  const kv = newKv();
+  await kv.setBytes('page', Buffer.alloc(1100000));
+  const pair = () => Promise.all([kv.expire('page', 600000), kv.getBytes('page')]).then(([, page]) => page?.length);
+  await Promise.all(times(3, pair)); // The handle learns the size of its reads.
+  const numbered = () => metric(/^invokekv_requests_total\{command="once"/);
+  const before = await numbered();
+  assert.deepEqual(await Promise.all(times(150, pair)), times(150, () => 1100000));
+  assert.ok(await numbered() - before > 160, 'reads have gone through the log, besides the writes');
+});
+
 test('large results of scripts do not fill the session', async () => {
   const kv = newKv();
   await kv.command(['SET', 'page', 'x'.repeat(200000)]);
