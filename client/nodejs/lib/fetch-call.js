@@ -18,6 +18,8 @@ class Call {
   place;
   /** @type {number[]} */
   after = NO_NUMBERS; // the sequence numbers of the calls that the current attempt must follow
+  /** @type {{ sequence: number, after: number[] }[]} */
+  relays = []; // sent ahead of the current attempt, if it has too many predecessors to name
   omitsNumber = false; // A read that cannot go through the log keeps its number, which later calls may have named.
   /** @type {string | undefined} */
   pinnedNode;
@@ -32,6 +34,7 @@ class Call {
   stalls = 0;
   mayHaveRun = false;
   isOver = false;
+  hasDefaultTimeout = false; // Neither the caller nor its kv has set one.
   hasSpoiledRequest = false; // A request that it shared has failed as a whole.
 
   /**
@@ -75,7 +78,8 @@ class Call {
     const prefix = once?.session.prefix(once.sequence).map((word) => `${JSON.stringify(word)},`).join('') ?? '';
     // AFTER lets a read go through the log, and the session omit a large result, so it names the number 0 if it has to.
     const after = this.after.length > 0 || this.isNumberedForOrder ? `"AFTER","${this.after.join() || 0}",` : '';
-    return `${this.#queuing}[${prefix}${after}${this.#last.slice(1)}`;
+    const relays = this.relays.map((relay) => `${JSON.stringify(once?.session.emptyRead(relay.sequence, relay.after))},`).join('');
+    return `${relays}${this.#queuing}[${prefix}${after}${this.#last.slice(1)}`;
   }
 
   /**

@@ -89,6 +89,7 @@ class FetchLink extends CommandLink {
         throw error;
       }
     });
+    this.#sessions.dropOpening(name);
   }
 
   async close() {
@@ -119,6 +120,7 @@ class FetchLink extends CommandLink {
     try {
       const { commands, asBytes, parts } = this.takeRequest(op, size, valueSize, number, extra);
       const call = new Call(commands, timeout || this.timeout, op === Op.TRANSACTION);
+      call.hasDefaultTimeout = !timeout;
       if (call.kind === 'write' && !this.#settings.exactlyOnce) {
         call.kind = 'action';
       }
@@ -233,7 +235,16 @@ class FetchLink extends CommandLink {
    */
   #supervise(call, work, pipeline) {
     return new Promise((resolve, reject) => {
-      const cancelTimer = setReplyTimer(() => fail(call.timeoutError()), call.timeout);
+      // The default timeout should detect a failure, not limit the length of a chain that makes progress.
+      const expire = () => {
+        const left = call.hasDefaultTimeout && pipeline ? Math.floor(pipeline.order.progressOf(call) + call.timeout - now()) : 0;
+        if (left > 0) {
+          cancelTimer = setReplyTimer(expire, left);
+        } else {
+          fail(call.timeoutError());
+        }
+      };
+      let cancelTimer = setReplyTimer(expire, call.timeout);
       const ending = (/** @type {(value: unknown) => void} */ settle) => (/** @type {unknown} */ value) => {
         if (this.#running.delete(call)) {
           cancelTimer();
@@ -312,6 +323,7 @@ class FetchLink extends CommandLink {
         }
         if (failure.prefix === 'NOSESSION' && this.#nodes.hasAfter) {
           this.#nodes.hasAfter = undefined; // A restore ends every session, and may have lowered the feature level.
+          void this.#probe({ pipeline }); // Until the answer, each call of a chain takes its own request.
         }
         if (call.sentTo !== undefined && (failure.isTransient || failure.isMisconfigured)) {
           pipeline.avoid(call.sentTo);

@@ -9,6 +9,7 @@
 'use strict';
 
 const { footprintOf, textOf } = require('./footprint.js');
+const { now } = require('./runtime.js');
 const { KEPT, shortKey } = require('./short-key.js');
 
 const PREDECESSORS_MAX = 64; // the server's limit
@@ -46,6 +47,8 @@ class Place {
   clears = false;
   isScript = false;
   isFollowed = false; // A later call has named it with AFTER.
+  isWaiting = false; // for an earlier call
+  progressAt = -Infinity; // that of the order when the wait ended
   isOver = false;
 
   /**
@@ -73,6 +76,7 @@ class CallOrder {
   /** @type {Place | undefined} */
   #lastClear;
   #count = 0;
+  #progressAt = -Infinity; // when a write that another call was waiting for last got its result
   #readBytes = READ_BYTES_FIRST;
   #hasMeasuredRead = false;
   #backlogReadBytes;
@@ -152,7 +156,7 @@ class CallOrder {
    * @param {Call} call one that has ended
    * @param {unknown} reply
    */
-  remove({ place, kind }, reply) {
+  remove({ place, kind, failure }, reply) {
     if (place === undefined || place.isOver || place.observed !== undefined) {
       return;
     }
@@ -179,7 +183,27 @@ class CallOrder {
       this.#readBytes = Math.max(READ_BYTES_MIN + sizeOf(reply), this.#readBytes * 7 / 8);
       this.#hasMeasuredRead = true;
     }
+    if (place.isExclusive && place.waiters.length > 0 && (reply !== undefined || failure?.isResult)) {
+      this.#progressAt = now();
+    }
     Object.assign(place, { isOver: true, claims: [], next: undefined }).wake(); // Observers still follow `previous`.
+  }
+
+  /**
+   * Returns when the calls ahead of this one last made progress while it waited. A call that has stopped waiting gains no
+   * more time, and the first call of a chain never waits, so a chain that is stuck still times out.
+   * @param {Call} call
+   */
+  progressOf({ place }) {
+    return place?.isWaiting ? this.#progressAt : place?.progressAt ?? -Infinity;
+  }
+
+  /**
+   * Whether a call with several keys follows this write. It can name only the predecessors in its own request.
+   * @param {Call} call
+   */
+  precedesWideCall({ place, kind }) {
+    return kind === 'write' && place !== undefined && place.claims.some(({ next }) => next !== undefined && next.place.claims.length > 1);
   }
 
   /**
@@ -240,7 +264,7 @@ class CallOrder {
       // A call that has been sent keeps its number, and the numbers must ascend.
       const isLower = place.batch === undefined || (once?.sequence ?? 0) < (call.once?.sequence ?? 0);
       if (other.batch !== batch || once === undefined || omitsNumber || once.session !== session || !isLower ||
-        named.add(other).size > PREDECESSORS_MAX) {
+        (named.add(other).size > PREDECESSORS_MAX && place.batch !== undefined)) {
         return other;
       }
     }
@@ -258,11 +282,14 @@ class CallOrder {
   }
 
   /**
-   * Takes back the number of a call that waits for its first attempt, and gives it another when it joins a request.
-   * Otherwise DONE could not pass the calls ahead of it, and their results would fill the session.
+   * Notes that a call has to wait. If that is for its first attempt, it gives back its number, and gets another when it joins a
+   * request. Otherwise DONE could not pass the calls ahead of it, and their results would fill the session.
    * @param {Call} call
    */
   postpone({ once, place }) {
+    if (place !== undefined) {
+      place.isWaiting = true;
+    }
     if (once !== undefined && place?.batch === undefined) {
       once.session.release(once.sequence);
       once.sequence = 0;
@@ -283,6 +310,8 @@ class CallOrder {
     predecessors.forEach((other) => (other.isFollowed = true));
     call.after = predecessors.map((other) => other.call.once?.sequence ?? 0);
     const session = call.once?.session ?? predecessors[0]?.call.once?.session;
+    call.relays = session !== undefined && call.after.length > PREDECESSORS_MAX ? relaysOf(call.after, session) : [];
+    call.after = call.relays.length > 0 ? call.relays.map(({ sequence }) => sequence) : call.after;
     if (session !== undefined && (call.once?.sequence ?? 0) <= Math.max(0, ...call.after)) {
       call.releaseNumber();
       call.once = { session, sequence: session.take() };
@@ -291,9 +320,26 @@ class CallOrder {
     // A retried read that no longer follows a write should not depend on what writes need.
     call.omitsNumber ||= call.isLoggedRead && predecessors.length === 0 && !call.mayHaveRun;
     batch.loggedReads += call.isLoggedRead ? 1 : 0;
+    place.progressAt = this.progressOf(call);
+    place.isWaiting = false;
     place.batch = batch;
     place.wake();
   }
+}
+
+/**
+ * A call with too many predecessors names relays instead, which are trivial reads that each name some of them. Only a first
+ * attempt can do so, because it needs a higher number. A relay is never repeated, and its number can be released at once,
+ * because DONE cannot pass it before the predecessors have ended.
+ * @param {number[]} numbers
+ * @param {import('./fetch-sessions.js').Session} session
+ */
+function relaysOf(numbers, session) {
+  return Array.from({ length: Math.ceil(numbers.length / PREDECESSORS_MAX) }, (_, i) => {
+    const sequence = session.take();
+    session.release(sequence);
+    return { sequence, after: numbers.slice(i * PREDECESSORS_MAX, (i + 1) * PREDECESSORS_MAX) };
+  });
 }
 
 /**

@@ -5,6 +5,7 @@ const { concat, toText } = require('./bytes.js');
 const { Failure } = require('./fetch-failure.js');
 const { CallOrder } = require('./fetch-order.js');
 const { parseReplies } = require('./resp.js');
+const { now } = require('./runtime.js');
 const { isUint8Array } = require('./types.js');
 
 const REQUESTS_MAX = 6; // in flight
@@ -13,13 +14,15 @@ const BATCH_SIZE = 64 * 1024;
 // Calls that follow others cannot use a concurrent request, so they get the room of all of them.
 const CHAIN_CALLS = REQUESTS_MAX * BATCH_CALLS;
 const CHAIN_SIZE = 768 * 1024; // Many proxies refuse a body of more than 1 MiB.
+const LARGE_CHAIN_SIZE = 3000 * 1024; // for large calls; a smaller request follows if a proxy refuses it
+const LARGE_CHAIN_PAUSE_MS = 60000; // after such a request has failed
 const UPLOAD_BYTES_PER_MS = 1000; // fetch() does not report the progress of an upload, so this rate is assumed
 const DAY_MS = 86400000;
 
 /** @typedef {import('./fetch-call.js').Call} Call */
 /** @typedef {{ call: Call, resolve: (reply: unknown) => void, reject: (failure: Failure) => void }} Attempt */
 
-/** @typedef {{ attempts: Attempt[], size: number, loggedReads: number }} Batch */
+/** @typedef {{ attempts: Attempt[], size: number, largest: number, loggedReads: number }} Batch */
 
 /**
  * @typedef {object} Scope
@@ -47,6 +50,7 @@ class Pipeline {
   /** @type {string | undefined} */
   #retryNode; // used instead of the store's node until a call succeeds
   #isScheduled = false;
+  #largeChainFailedAt = -Infinity;
   /** @type {Set<string>} */
   #tokens = new Set(); // Session tokens are opaque, so those of concurrent requests are all sent with the next one.
 
@@ -111,7 +115,7 @@ class Pipeline {
 
   #takeBatch() {
     /** @type {Batch} */
-    const batch = { attempts: [], size: 0, loggedReads: 0 };
+    const batch = { attempts: [], size: 0, largest: 0, loggedReads: 0 };
     for (const attempt of this.#queued) {
       this.#woken = [];
       if (!this.#offer(attempt, batch)) {
@@ -143,16 +147,27 @@ class Pipeline {
     // Only writers can follow each other, and a node always ends a writer's transaction, so it need not be alone.
     const follows = found.length > 0 && !call.hasSpoiledRequest && !batch.attempts[0].call.hasSpoiledRequest;
     const isShared = batch.attempts.length > 0 && (call.isAlone || batch.attempts[0].call.isAlone);
+    const [callsMax, sizeMax] = this.order.precedesWideCall(call) ? [CHAIN_CALLS, CHAIN_SIZE] : [BATCH_CALLS, BATCH_SIZE];
     const fits = follows
-      ? batch.attempts.length < CHAIN_CALLS && batch.size + call.size <= CHAIN_SIZE
-      : batch.attempts.length === 0 || (!isShared && batch.attempts.length < BATCH_CALLS && batch.size + call.size <= BATCH_SIZE);
+      ? batch.attempts.length < CHAIN_CALLS && batch.size + call.size <= this.#chainSize(Math.max(batch.largest, call.size))
+      : batch.attempts.length === 0 || (!isShared && batch.attempts.length < callsMax && batch.size + call.size <= sizeMax);
     if (fits) {
       this.#queued.delete(attempt);
       batch.attempts.push(attempt);
       batch.size += call.size;
+      batch.largest = Math.max(batch.largest, call.size);
       this.order.join(call, batch, found);
     }
     return fits;
+  }
+
+  /**
+   * Large calls would otherwise take a round trip each, so a chain carries as many as the concurrent requests would.
+   * @param {number} largest the size of its largest call
+   */
+  #chainSize(largest) {
+    const isPaused = now() - this.#largeChainFailedAt < LARGE_CHAIN_PAUSE_MS;
+    return isPaused ? CHAIN_SIZE : Math.max(CHAIN_SIZE, Math.min(LARGE_CHAIN_SIZE, REQUESTS_MAX * largest));
   }
 
   /**
@@ -179,7 +194,7 @@ class Pipeline {
     try {
       const replies = await this.#exchange(node, batch.map(({ call }) => call));
       for (const { call, resolve, reject } of batch) {
-        const own = replies.splice(0, call.replyCount);
+        const own = replies.splice(0, call.relays.length + call.replyCount).slice(call.relays.length);
         // In a transaction, the first error explains why EXEC failed.
         if (own.at(-1)?.error === undefined) {
           this.#retryNode = undefined;
@@ -193,10 +208,15 @@ class Pipeline {
       const failure = /** @type {Failure} */ (error);
       // One call can make a whole request fail, or its response too large. Alone, each call gets its own result.
       const splits = batch.length > 1 && (['TOO_BIG', 'REFUSED'].includes(failure.code) || failure.prefix === 'UNCERTAIN');
+      // A proxy may refuse a large body in any way, even by closing the connection. Smaller requests are tried first.
+      const isLargeChain = batch.length > 1 && batch.reduce((sum, { call }) => sum + call.size, 0) > CHAIN_SIZE;
+      this.#largeChainFailedAt = isLargeChain ? now() : this.#largeChainFailedAt;
+      const isSpoiled = splits && !isLargeChain;
+      const repeats = splits || (isLargeChain && !failure.isTransient);
       for (const { call, reject } of batch) {
-        call.isAlone ||= splits;
-        call.hasSpoiledRequest ||= splits;
-        reject(splits ? new Failure('BUSY', failure.message, failure.mayHaveRun) : failure);
+        call.isAlone ||= isSpoiled;
+        call.hasSpoiledRequest ||= isSpoiled;
+        reject(repeats ? new Failure('BUSY', failure.message, failure.mayHaveRun) : failure);
       }
     }
     this.#inFlight--;
@@ -223,7 +243,7 @@ class Pipeline {
     const body = await this.#post(node, `[${[...before, ...calls.map((call) => call.encode()), ...after].join()}]`, calls);
     let replies;
     try {
-      replies = parseReplies(body, calls.reduce((sum, call) => sum + call.replyCount, before.length + after.length));
+      replies = parseReplies(body, calls.reduce((sum, call) => sum + call.relays.length + call.replyCount, before.length + after.length));
     } catch {
       throw new Failure('PROTOCOL', `the response of ${node} is incomplete, or does not come from an invoke-kv node`, true);
     }

@@ -94,7 +94,7 @@ class Session {
     this.#timer = undefined;
     this.#resultBytes = 0;
     const sequence = this.take();
-    const words = [...this.prefix(sequence).slice(1), 'AFTER', '0', 'EXISTS', INTERNAL_PREFIX];
+    const words = this.emptyRead(sequence, [0]).slice(1);
     await this.#run(onceCall(words, ACKNOWLEDGE_MS), this.pipeline).catch(() => {});
     this.release(sequence);
   }
@@ -119,6 +119,15 @@ class Session {
   /** @param {number} sequence */
   prefix(sequence) {
     return ['ONCE', this.id, String(sequence), 'DONE', String(this.#lowest)];
+  }
+
+  /**
+   * Returns a command that only carries DONE and AFTER.
+   * @param {number} sequence
+   * @param {number[]} after
+   */
+  emptyRead(sequence, after) {
+    return [...this.prefix(sequence), 'AFTER', after.join(), 'EXISTS', INTERNAL_PREFIX];
   }
 }
 
@@ -169,6 +178,14 @@ class Sessions {
       this.#sessions.set(identity, session);
     }
     return session;
+  }
+
+  /**
+   * A session that was requested before its project was created may yet be refused, so later writes must not wait for it.
+   * @param {string} name
+   */
+  dropOpening(name) {
+    this.#sessions.forEach(({ id, pipeline }, identity) => id === '' && pipeline.scope.name === name && this.#sessions.delete(identity));
   }
 
   #sweep() {

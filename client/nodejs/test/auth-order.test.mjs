@@ -183,6 +183,85 @@ test('renewals do not wait for the calls of their holder', async () => {
   await Promise.all([...held, lock.unlock()]);
 });
 
+test('large writes under one lock share requests', async () => {
+  const { kv, bodies } = await spiedStore();
+  const lock = await kv.lock('lock');
+  const before = bodies.length;
+  const results = await Promise.all(times(24, (i) => kv.atomic().check(lock).set(`key:${i}`, LARGE).commit()));
+  assert.ok(results.every(({ ok }) => ok));
+  assert.ok(bodies.length - before <= 6, `${bodies.length - before} requests`);
+  await lock.unlock();
+});
+
+test('large writes of one key pass a proxy that limits bodies to 1 MiB', async () => {
+  const refusals = [async () => new Response('', { status: 413 }), async () => new Response('', { status: 400 }), () => Promise.reject(new Error('reset'))];
+  for (const refuse of refusals) {
+    const { kv, bodies } = await spiedStore((body, send) => (body.length > 2 ** 20 ? refuse() : send()));
+    const counts = times(12, () => kv.atomic().sum('count', 1).set('key', LARGE).get('count').commit());
+    assert.deepEqual((await Promise.all(counts)).map(({ entries }) => entries.get('count')?.value), times(12, (i) => i + 1));
+    assert.equal(bodies.filter((body) => body.length > 2 ** 20).length, 1);
+  }
+});
+
+test('the default timeout limits a stall of the writes ahead, and an explicit one limits the whole wait', async () => {
+  const exchange = async (body, send) => (body.includes('stuck') ? new Response('', { status: 429 }) : sleep(100).then(() => send()));
+  const { kv } = await spiedStore(exchange, { timeout: 3000 });
+  const outcome = (call) => call.then(() => 'done', ({ code }) => code);
+  // A write waits for the reply to clear(), so this chain takes 40 round trips.
+  const chain = times(20, (i) => [kv.clear(), kv.set('key', i)]).flat();
+  const [explicit, last] = await Promise.all([outcome(kv.get('key', { timeout: 3000 })), kv.get('key'), ...chain]);
+  assert.deepEqual([explicit, last], ['TIMEOUT', 19]);
+  assert.ok(!(await Promise.all(times(20, () => outcome(kv.set('stuck', LARGE))))).includes('done'));
+});
+
+test('calls with hundreds of predecessors share their requests', async () => {
+  const { kv, bodies } = await spiedStore();
+  const keys = times(300, (i) => `key:${i}`);
+  const before = bodies.length;
+  const rounds = times(10, (n) => Promise.all([...keys.map((key) => kv.set(key, n)), kv.getMany(keys)]).then((results) => results.at(-1)));
+  assert.deepEqual(await Promise.all(rounds), times(10, (n) => keys.map(() => n)));
+  assert.ok(bodies.length - before < 10, `${bodies.length - before} requests`);
+});
+
+test('a write that has created its project ignores a session that was refused before', async () => {
+  const [creating, refused, answered] = times(3, () => {
+    let resolve = () => {};
+    return { promise: new Promise((settle) => (resolve = () => settle(undefined))), resolve };
+  });
+  let openings = 0;
+  const spy = async (url, init) => {
+    if (init.body?.includes('"CREATE"')) {
+      creating.resolve();
+      await refused.promise;
+    }
+    const isSecond = init.body?.includes('"OPEN"') && ++openings === 2;
+    const response = await fetch(url, init);
+    if (isSecond) {
+      refused.resolve();
+      await answered.promise;
+    }
+    return response;
+  };
+  const kv = (await open({ ...PLATFORM, nodes: urls(), stallTimeout: 30000, fetch: spy })).project(projectName(), { create: true });
+  const first = kv.set('first', 1);
+  await creating.promise;
+  await Promise.all([first.finally(answered.resolve), kv.set('second', 2)]);
+});
+
+test('the writes of one key still share requests after their session is lost', async () => {
+  const { kv, bodies } = await spiedStore();
+  const [[, session]] = JSON.parse(bodies.at(-1));
+  await fetch(`${urls()[0]}/pipeline`, {
+    method: 'POST',
+    headers: { Authorization: `Bearer ${PLATFORM.user}:${PLATFORM.secret}`, 'X-Invoke-KV-Project': kv.name },
+    body: JSON.stringify([['ONCE', 'CLOSE', session]]),
+  }).then((response) => response.text());
+  const before = bodies.length;
+  assert.deepEqual(await Promise.all(times(200, () => kv.incr('key'))), times(200, (i) => i + 1));
+  assert.ok(bodies.slice(before).some((body) => body.includes('"OPEN"')));
+  assert.ok(bodies.length - before < 100, `${bodies.length - before} requests`);
+});
+
 const READ_ONLY_GET = ['EVAL_RO', "return redis.call('GET', KEYS[1])", 1, 'key'];
 
 test('reads that cannot be logged see earlier writes, and do not delay later ones', async () => {
