@@ -15,7 +15,7 @@ from harness.cluster import run_server
 from harness.disk import SmallDisk
 from harness.fixtures.blocking import PopLoad, blocked, has_replica, project_info
 from harness.fixtures.collection_storage import Collections
-from harness.fixtures.releases import LEVEL, start_unfinalized
+from harness.fixtures.releases import LEVEL, RELEASES, build_release, start_unfinalized
 from harness.fixtures.replies import as_map
 from harness.fixtures.splits import ask_for_split
 from harness.wait import wait_for
@@ -259,7 +259,7 @@ class ReceiptsTest(PopLoad, Collections):
             self.stop_and_verify(each)
 
     @long
-    def test_pops_continue_through_an_upgrade_from_level_5(self):
+    def test_pops_continue_through_an_upgrade_from_level_6(self):
         cluster = start_unfinalized(self.make_cluster(shards=1))
 
         def wait_for_level(level):
@@ -270,13 +270,17 @@ class ReceiptsTest(PopLoad, Collections):
             wait_for(lambda: node.call("CLUSTER", "LEVEL", "RAISE", LEVEL), "the finalization")
             wait_for_level(LEVEL)
 
-        wait_for_level(5)
+        for node in cluster.nodes:
+            node.stop()
+            node.binary = build_release(RELEASES[7])
+        cluster.start()
+        wait_for_level(6)
         for node in cluster.nodes:
             self.check_exactly_once(cluster.others(node) + [node], node.stop)
             node.binary = None
             node.start()
             cluster.wait_ready(60)
-            wait_for_level(6)
+            wait_for_level(7)
         sleeper = self.block(node, "BLPOP", "later", 0)
         self.check_exactly_once(cluster.nodes, finalize)
         node.call("CONFIG", "SET", "redeliver", "yes")

@@ -57,8 +57,10 @@ class ProjectSettingsTest(Placed):
         set_limits(second, MOVING, "RATE", 2000)
         self.check_restore(cluster, 2000, shards=2)
 
+        for node in cluster.nodes:
+            self.switch(cluster, node, build_release("2cf15cd1"))
         self.switch(cluster, second, None)
-        wait_for(lambda: as_map(second.call("CLUSTER", "MEMBERS"))["level"] >= 6, "level 6")
+        wait_for(lambda: as_map(second.call("CLUSTER", "MEMBERS"))["level"] >= 7, "level 7")
         self.check(cluster, 2000)
         set_limits(second, MOVING, "RATE", 3000)
         self.check_restore(cluster, 3000, shards=1)

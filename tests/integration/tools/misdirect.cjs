@@ -43,9 +43,9 @@ Watch.prototype.told = function (type, [error, index, kind, key, message]) {
 const { rawAccess } = Kv;
 Kv.rawAccess = (kv) => {
   const access = rawAccess(kv);
-  const command = async (words, options) => {
+  const holdBack = (send) => async (words, ...rest) => {
     if (/^ATOMIC.*:order:/.test(words.join())) await kv.has('owner');
-    return access.command(words, options);
+    return send(words, ...rest);
   };
-  return { ...access, command };
+  return { ...access, command: holdBack(access.command), relay: holdBack(access.relay) };
 };
