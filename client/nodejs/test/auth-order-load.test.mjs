@@ -11,9 +11,20 @@ const addon = await open(PLATFORM);
 const times = (length, make) => Array.from({ length }, (_, i) => make(i));
 const newKv = (store = addon) => store.project(projectName(), { create: true });
 
+// A node serves its metrics from a periodic snapshot, which must be newer than this call.
+async function currentMetrics(url) {
+  const since = performance.now();
+  for (;;) {
+    const waitedMs = performance.now() - since;
+    const page = await (await fetch(`${url}/metrics`)).text();
+    if (1000 * Number(/^invokekv_snapshot_age_seconds\S* (\S+)$/m.exec(page)[1]) < waitedMs) return page;
+    await sleep(50);
+  }
+}
+
 // Adds up the matching series of all nodes.
 async function metric(pattern) {
-  const pages = await Promise.all(urls().map(async (url) => (await fetch(`${url}/metrics`)).text()));
+  const pages = await Promise.all(urls().map(currentMetrics));
   const lines = pages.join('\n').split('\n').filter((line) => pattern.test(line));
   return lines.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
 }
@@ -31,11 +42,12 @@ test('a session that a store has replaced is closed', async () => {
   const store = await open(PLATFORM);
   const [opener, kv] = times(2, () => newKv(store));
   await opener.set('key', 0);
-  await kv.set('key', 0);
+  await kv.setBytes('key', Buffer.alloc(200000));
   await sleep(1100); // The client does not replace a younger session.
   const sessions = () => metric(/^invokekv_once_sessions\{/);
   const [before, refused] = [await sessions(), await refusals()];
-  await Promise.all(times(150, (i) => kv.command(['GETSET', 'key', String(i).padEnd(200000)])));
+  // These requests are small, so they all leave before any of their large results can be acknowledged.
+  await Promise.all(times(150, () => kv.command(['GETEX', 'key', 'PX', '600000'])));
   assert.ok(await refusals() > refused, 'the results have filled the session');
   await until(async () => await sessions() <= before, 'the replaced sessions to be closed');
 });

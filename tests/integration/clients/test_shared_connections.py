@@ -5,7 +5,7 @@ import os
 from harness.case import ClusterTest, asan, quick
 from harness.cluster import Options
 from harness.fixtures.client_programs import Running, program, seeds
-from harness.fixtures.releases import release_before
+from harness.fixtures.releases import RELEASES, build_release, release_before
 from harness.resp import Client, ReplyError
 
 LIMIT = 4
@@ -57,7 +57,9 @@ class SharedConnectionsTest(ClusterTest):
         self.share(Options.binary, Options.binary, MULTIPLEXED="1")
 
     def test_a_released_library(self):
-        self.share(Options.binary, release_before())
+        self.share(Options.binary, build_release(RELEASES[6]))
+        self.share(Options.binary, release_before(), MULTIPLEXED="1")
 
     def test_a_released_server(self):
-        self.share(release_before(), Options.binary)
+        self.share(build_release(RELEASES[6]), Options.binary)
+        self.share(release_before(), Options.binary, MULTIPLEXED="1")
