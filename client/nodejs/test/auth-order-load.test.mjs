@@ -17,7 +17,7 @@ async function currentMetrics(url) {
   for (;;) {
     const waitedMs = performance.now() - since;
     const page = await (await fetch(`${url}/metrics`)).text();
-    if (1000 * Number(/^invokekv_snapshot_age_seconds\S* (\S+)$/m.exec(page)[1]) < waitedMs) return page;
+    if (1000 * Number(/^invokekv_snapshot_age_seconds\S* (\S+)$/m.exec(page)?.[1]) < waitedMs) return page;
     await sleep(50);
   }
 }

@@ -265,6 +265,8 @@ TEST(who_finds_no_room_makes_some) {
     assert_int_equal(http.held, 100);
     http_release(&other);
     assert_int_equal(http.held, 0);
+    http_memory_release(&one);
+    http_memory_release(&other);
 }
 
 struct contender {
