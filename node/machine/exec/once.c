@@ -330,11 +330,14 @@ static bool follows_predecessors(struct operation *op, const struct once_session
 enum { ALWAYS_KEPT_BYTES = 64 };
 
 /* An idle session keeps its last results until it expires, and one payer has many sessions. */
-static bool has_spare_room(const struct once_session *session, size_t size) {
+static bool has_spare_room(const struct operation_context *context,
+                           const struct once_session *session, size_t size) {
+    enum { MEMORY_DIVISOR = 32 }; /* far below the share at which may_use_memory() refuses writes */
     const struct once_usage all =
         session->payer != NULL ? session->payer->use : (struct once_usage){0};
     return session->bytes + size <= LIMIT_ONCE_SESSION_BYTES / 2 &&
-           all.memory + all.disk + size <= LIMIT_ONCE_PROJECT_BYTES / 4;
+           all.memory + all.disk + size <= LIMIT_ONCE_PROJECT_BYTES / 4 &&
+           (context->once_bytes == 0 || all.footprint <= context->once_bytes / MEMORY_DIVISOR);
 }
 
 static bool keeps_only_marker(const struct operation *op, const struct once_session *session,
@@ -343,7 +346,7 @@ static bool keeps_only_marker(const struct operation *op, const struct once_sess
     bool is_script = command_is_script_effects(kind) && op->result->kind == RESULT_REPLY;
     return (is_script || !command_is_write(kind)) &&
            command_once_predecessors(op->command).size > 0 && size > ALWAYS_KEPT_BYTES &&
-           !has_spare_room(session, size);
+           !has_spare_room(op->context, session, size);
 }
 
 static void replace_with_marker(const struct once_session *session, uint64_t sequence,

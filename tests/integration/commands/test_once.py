@@ -112,6 +112,16 @@ class OnceTest(ClusterTest):
             self.assertEqual(len(node.call("ONCE", session, 1, "AFTER", 0, "GET", "k")), 2_000_000)
         self.assertEqual(node.call("ONCE", session, 2, "INCR", "n"), 1)
 
+    def test_small_results_of_ordered_reads_leave_memory_for_writes(self):
+        cluster = self.start_cluster(1, shards=8, max_memory="256MiB", shard_cache="2MiB")
+        client = self.enterContext(cluster[1].client())
+        client.call("SET", "k", b"x" * 200)
+        for _ in range(24):
+            session = open_session(cluster.nodes)
+            reads = [("ONCE", session, n, "AFTER", 0, "GET", "k") for n in range(1, 601)]
+            self.assertEqual(client.pipeline(reads), [b"x" * 200] * len(reads))
+        self.assertEqual(client.call("ONCE", open_session(cluster.nodes), 1, "INCR", "n"), 1)
+
     @quick
     @asan
     def test_an_ordered_read_has_the_work_limit(self):
