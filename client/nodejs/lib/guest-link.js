@@ -152,7 +152,8 @@ class GuestLink extends CommandLink {
     }).finally(cancelTimer);
   }
 
-  close(reason = sessionEnded()) {
+  /** @param {KvError | string} [reason] a string describes a normal end, whose error usually has no recipient */
+  close(reason) {
     if (this.closed) {
       return;
     }
@@ -161,11 +162,12 @@ class GuestLink extends CommandLink {
       this.#channel.send('{"type":"bye"}'); // At any other time, this would reach the next session's host.
     }
     this.#channel.close();
-    this.#greeting?.reject(reason);
-    this.#queued.forEach((_, id) => this.#remove(id)?.reject(reason));
-    this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, reason)));
+    const error = () => (reason = typeof reason === 'object' ? reason : sessionEnded(reason));
+    this.#greeting?.reject(error());
+    this.#queued.forEach((_, id) => this.#remove(id)?.reject(error()));
+    this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, error())));
     this.#watchdog.stop();
-    this.watches.forEach((_, id) => this.#endWatch(id, reason));
+    this.watches.forEach((_, id) => this.#endWatch(id, error()));
     this.#locks.forEach((onLost) => onLost());
     this.turns.close();
     this.#drains?.forEach((drain) => drain.stopWaiting());
@@ -221,7 +223,7 @@ class GuestLink extends CommandLink {
         this.#post({ type: 'ack', id });
       } else if (type === 'bye') {
         this.#isHostListening = false;
-        this.close(sessionEnded(`the host ended the session: ${message.message}`));
+        this.close(`the host ended the session: ${message.message}`);
       }
       if (this.#queuedBytes > 0) {
         this.#sendQueued();

@@ -7,6 +7,7 @@ const check = require('./check.js');
 const { KvError, notJson } = require('./errors.js');
 const { Misses } = require('./get-or-set.js');
 const { KeyChanges } = require('./key-changes.js');
+const { methodBinder } = require('./kv-binding.js');
 const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
 const { LockQueues } = require('./lock-queue.js');
@@ -151,15 +152,6 @@ function clearOptions(options) {
     throw new TypeError('clear() deletes all keys, and its options must be an object such as { timeout: ... }; to delete the keys with a prefix, use deletePrefix(prefix)');
   }
   return options;
-}
-
-// Methods may be passed on: keys.map(kv.get), const { get, set } = kv.
-function bindMethods(kv) {
-  for (const name of Object.getOwnPropertyNames(Kv.prototype)) {
-    if (name !== 'constructor') {
-      Object.defineProperty(kv, name, { value: Kv.prototype[name].bind(kv), writable: true, configurable: true });
-    }
-  }
 }
 
 class Kv {
@@ -826,6 +818,8 @@ class Kv {
     }
   }
 }
+
+const bindMethods = methodBinder(Kv);
 
 // Settles when the answer comes or the signal aborts, whichever is first. An aborted write may be
 // carried out all the same.

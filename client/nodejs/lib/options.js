@@ -22,7 +22,10 @@ const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
  * Whether the value's content is in its properties, unlike that of a string, a Map or a promise.
  * @param {unknown} value
  */
-const isRecord = (value) => ['Object', 'Module'].includes(kindOf(value));
+function isRecord(value) {
+  const tag = Object.prototype.toString.call(value);
+  return tag === '[object Object]' || tag === '[object Module]';
+}
 
 /**
  * How many letters of a have to be added, left out or changed to make b.

@@ -24,3 +24,31 @@ test('an async method can be recognized as one', () => {
     assert.deepEqual([method.constructor.name, method[Symbol.toStringTag]], ['AsyncFunction', 'AsyncFunction'], method.name);
   }
 });
+
+test('each method of a kv is a bound own property with the name and length of the method', () => {
+  const kv = createMemoryKv();
+  const byLength = [
+    'atomic',
+    'clear incr queue usage',
+    'command count delete deleteMany deletePrefix get getBytes getMany getManyText getStream getText getVersioned has list ' +
+      'lock persist setMany setManyText ttl watch',
+    'casDelete expire',
+    'getOrSet listPage set setBytes setStream setText update',
+    'cas',
+  ];
+  for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(kv)).filter((each) => each !== 'constructor')) {
+    const { value, ...attributes } = Object.getOwnPropertyDescriptor(kv, name) ?? {};
+    assert.deepEqual(attributes, { writable: true, enumerable: false, configurable: true }, name);
+    assert.deepEqual([value.name, value.length], [`bound ${name}`, byLength.findIndex((names) => names.split(' ').includes(name))]);
+  }
+});
+
+test('a method can be mocked on one kv, or on the prototype for later ones', async (context) => {
+  const kv = createMemoryKv();
+  const { get, set } = kv;
+  await set('a', 1);
+  context.mock.method(kv, 'get', async () => 'own');
+  const { mock } = context.mock.method(Object.getPrototypeOf(kv), 'get');
+  assert.deepEqual([await kv.get('a'), await get('a'), mock.callCount()], ['own', 1, 0]);
+  assert.deepEqual([await createMemoryKv().get('a'), mock.callCount()], [null, 1]);
+});
