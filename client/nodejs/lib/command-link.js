@@ -58,11 +58,12 @@ const patternOf = (prefix) => `${(typeof prefix === 'string' ? prefix : toText(p
 /** @template {AnyWord} [Word=Uint8Array] */
 class CommandLink {
   #toWord;
-  /** @type {Word[]} */
-  #parts = [];
+  // These two exist only while a request is written. An array that waited for the next one would survive collections.
+  /** @type {Word[] | undefined} */
+  #parts;
+  /** @type {number[] | undefined} */
+  #counts; // words of the commands in a transaction
   #size = 0;
-  /** @type {number[]} */
-  #counts = []; // words of the commands in a transaction
 
   /** @param {(text: string) => Word} [toWord] encodes text, but may return ASCII text as it is */
   constructor(toWord = /** @type {any} */ (fromText)) {
@@ -82,7 +83,7 @@ class CommandLink {
   /** @param {Uint8Array} content */
   bytes(content) {
     if (this.#count(content.length) > 0) {
-      this.#parts.push(/** @type {Word} */ (copy(content)));
+      (this.#parts ??= []).push(/** @type {Word} */ (copy(content)));
     }
     return content.length;
   }
@@ -91,7 +92,7 @@ class CommandLink {
   text(string) {
     const word = this.#toWord(string);
     if (this.#count(word.length) > 0) {
-      this.#parts.push(word);
+      (this.#parts ??= []).push(word);
     }
     return word.length;
   }
@@ -99,7 +100,7 @@ class CommandLink {
   /** @param {string | Uint8Array} content */
   piece(content) {
     if ((typeof content === 'string' ? this.text(content) : this.bytes(content)) === 0) {
-      this.#parts.push(this.#toWord(''));
+      (this.#parts ??= []).push(this.#toWord(''));
     }
   }
 
@@ -110,12 +111,12 @@ class CommandLink {
 
   /** @param {number} count */
   number(count) {
-    this.#counts.push(count);
+    (this.#counts ??= []).push(count);
   }
 
   #clear() {
-    this.#parts = [];
-    this.#counts = [];
+    this.#parts = undefined;
+    this.#counts = undefined;
     this.#size = 0;
   }
 
@@ -128,12 +129,12 @@ class CommandLink {
    * @param {number} extra
    */
   takeRequest(op, size, valueSize, number, extra) {
-    const parts = this.#parts;
+    const parts = this.#parts ?? [];
     const counts = this.#counts;
     this.#clear();
     if (op === Op.TRANSACTION) {
       let at = 0;
-      return { commands: counts.map((count) => parts.slice(at, (at += count))), asBytes: extra === 1, parts };
+      return { commands: (counts ?? []).map((count) => parts.slice(at, (at += count))), asBytes: extra === 1, parts };
     }
     const commands = [this.#command(op, parts, size, valueSize, number, extra)];
     return { commands, asBytes: op === Op.GET_BYTES || op === Op.COMMAND_BYTES, parts };

@@ -3,6 +3,7 @@
 
 const bareTimers = require('./bare-timers.js');
 const { byteLength, fromText } = require('./bytes.js');
+const { CallTable } = require('./call-table.js');
 const { closed, NO_GUEST, openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
@@ -94,8 +95,8 @@ class GuestLink extends CommandLink {
   /** @type {Map<number, Call>} */
   #queued = new Map();
   #queuedBytes = 0;
-  /** @type {Map<number, Call>} */
-  #sent = new Map();
+  /** @type {CallTable<Call>} */
+  #sent = new CallTable();
   #sentBytes = 0;
   #watchdog = new Watchdog((time) => this.#checkSent(time));
   /** @type {Map<number, () => void>} */
@@ -165,7 +166,7 @@ class GuestLink extends CommandLink {
     const error = () => (reason = typeof reason === 'object' ? reason : sessionEnded(reason));
     this.#greeting?.reject(error());
     this.#queued.forEach((_, id) => this.#remove(id)?.reject(error()));
-    this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, error())));
+    this.#sent.entries().forEach(([id, call]) => this.#remove(id)?.reject(unanswered(call, error())));
     this.#watchdog.stop();
     this.watches.forEach((_, id) => this.#endWatch(id, error()));
     this.#locks.forEach((onLost) => onLost());
@@ -378,7 +379,7 @@ class GuestLink extends CommandLink {
    * @param {number} timeLeft
    */
   #send(id, call, timeLeft) {
-    this.#sent.set(id, call);
+    this.#sent.add(id, call);
     this.#sentBytes += call.bytes;
     this.#watchdog.watch(call.deadline);
     this.#channel.send(`{"id":${id},"timeout":${Math.max(1, Math.floor(timeLeft))},${call.text.slice(1)}`);
@@ -413,13 +414,14 @@ class GuestLink extends CommandLink {
 
   /** @param {number} id */
   #remove(id) {
-    const call = this.#sent.get(id) ?? this.#queued.get(id);
+    const sent = this.#sent.take(id);
+    const call = sent ?? this.#queued.get(id);
     if (call === undefined) {
       return undefined;
     }
     call.cancelTimer?.();
     call.cancelTimer = undefined;
-    if (this.#sent.delete(id)) {
+    if (sent !== undefined) {
       this.#sentBytes -= call.bytes;
     } else {
       this.#queued.delete(id);

@@ -1,6 +1,7 @@
 // Serves one project's kv to an untrusted guest over a message channel. docs/sandboxes.md specifies the messages.
 'use strict';
 
+const { CallTable } = require('./call-table.js');
 const { openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
@@ -43,8 +44,8 @@ class Session {
   #isGreeted = false;
   #highestId = -Infinity; // of all requests so far
   #isClosed = false;
-  /** @type {Map<number, Promise<void>>} */
-  #calls = new Map();
+  /** @type {CallTable<Promise<void>>} */
+  #calls = new CallTable();
   #callBytes = 0;
   /** @type {Map<number, ForwardedWatch>} */
   #watches = new Map();
@@ -230,10 +231,10 @@ class Session {
       : project.transaction(parseTransaction(commands), { timeout });
     this.#callBytes += bytes;
     const release = () => {
-      this.#calls.delete(id);
+      this.#calls.take(id);
       this.#callBytes -= bytes;
     };
-    this.#calls.set(id, reply.then((/** @type {unknown} */ value) => {
+    this.#calls.add(id, reply.then((/** @type {unknown} */ value) => {
       release();
       this.#sendResult(id, value);
     }, (/** @type {unknown} */ error) => {
@@ -298,6 +299,9 @@ class Session {
 function serveKv(kv, channel, options) {
   if (!(kv instanceof Kv)) {
     throw new TypeError('the first argument of serveKv() must be a kv object, such as store.project(name)');
+  }
+  if (options === undefined) {
+    return new Session(kv, channel, DEFAULT_LIMITS);
   }
   const limits = { ...DEFAULT_LIMITS };
   const names = /** @type {(keyof Limits)[]} */ (Object.keys(limits));
