@@ -73,6 +73,13 @@ struct replay_budget {
         uint64_t since_ms;    /* the start of the current period */
         uint64_t bytes;       /* in the current period */
     } inflow;
+    /* The compactions of all shards, which compete with a flush for free disk space. */
+    struct {
+        unsigned in_flight;
+        uint64_t failed_ms;       /* when one last found the disk full */
+        uint64_t paused_until_ms; /* None starts before then, */
+        unsigned lone_flushes;    /* or while one of these is in flight. */
+    } compactions;
     struct shard *on_trial; /* is retrying an entry that has ended the process, or NULL */
     bool is_trial_alone;    /* The other replicas have become idle, so the entry may run. */
 };

@@ -19,19 +19,19 @@ enum {
 
 struct shard_flusher {
     bool is_flushing;
-    bool is_writing;      /* The flush has frozen the memtable and is writing it. */
-    uint64_t began_ms;    /* of the latest flush */
-    uint64_t throttle_ms; /* of the flush in flight */
-    uint64_t live_bytes;  /* when that flush began */
-    uint64_t due_ms;      /* the deadline for the next flush; 0 if nothing is unflushed */
+    bool is_writing;       /* The flush has frozen the memtable and is writing it. */
+    bool needs_disk_alone; /* The last flush found the disk full beside a compaction. */
+    bool is_alone;         /* No compaction starts beside the flush in flight. */
+    uint64_t began_ms;     /* of the latest flush */
+    uint64_t throttle_ms;  /* of the flush in flight */
+    uint64_t live_bytes;   /* when that flush began */
+    uint64_t due_ms;       /* the deadline for the next flush; 0 if nothing is unflushed */
     uint64_t last_applied_ms;
 
     bool is_compacting;
     bool has_compacted_all;    /* The last step found nothing to do. */
     bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
     uint64_t corrupt_until_ms; /* A compaction that hit corruption is not repeated before then. */
-    uint64_t compaction_failed_ms; /* when a compaction last found the disk full */
-    uint64_t alone_until_ms;   /* No compaction starts beside a flush that begins before then. */
     uint64_t compact_again_ms; /* when has_compacted_all expires */
 
     /* The latest flush that was larger than the free space: see note_overflow(). */
@@ -89,15 +89,17 @@ static uint64_t live_bytes(const struct shard *shard) {
 
 /* Each attempt at such a flush fills the disk for a moment, during which deletions fail. It is
  * therefore repeated only rarely, unless the disk has gained space or data has been deleted. A
- * failure beside a compaction of the shard proves nothing, so the next attempt runs without one. */
+ * failure beside a compaction of any shard proves nothing, so the next attempt runs without one. */
 static void note_overflow(struct shard *shard, uint64_t free_bytes) {
     enum { OVERFLOW_RETRY_MS = 60000 };
+    struct replay_budget *node = shard->options.replay;
     if (free_bytes <= negligible_bytes(shard) || free_bytes >= shard->state.memtable_bytes) {
         return;
     }
-    if (shard->flusher->is_compacting ||
-        shard->flusher->compaction_failed_ms >= shard->flusher->began_ms) {
-        shard->flusher->alone_until_ms = shard_now_ms(shard) + 2 * (uint64_t)RETRY_MS;
+    if (node->compactions.in_flight > 0 ||
+        node->compactions.failed_ms >= shard->flusher->began_ms) {
+        shard->flusher->needs_disk_alone = true;
+        node->compactions.paused_until_ms = shard_now_ms(shard) + 2 * (uint64_t)RETRY_MS;
     } else {
         shard->flusher->overflow =
             (struct overflow){.free_bytes = free_bytes,
@@ -145,11 +147,20 @@ static bool job_succeeded(struct shard *shard, const struct job *job, const char
 
 /* ---- flushes ---- */
 
+static void set_flushing(struct shard *shard, bool is_flushing) {
+    struct shard_flusher *flusher = shard->flusher;
+    shard->options.replay->compactions.lone_flushes -= flusher->is_alone;
+    flusher->is_flushing = is_flushing;
+    flusher->is_alone = is_flushing && flusher->needs_disk_alone;
+    flusher->needs_disk_alone &= !is_flushing;
+    shard->options.replay->compactions.lone_flushes += flusher->is_alone;
+}
+
 static void flush_ended(struct job *job) {
     struct shard *shard = job->data;
     shard_adopt_job_state(shard, job);
     shard->room = job->has_halted ? shard->room : job->room;
-    shard->flusher->is_flushing = false;
+    set_flushing(shard, false);
     shard->flusher->has_compacted_all = false;
     if (job->is_written && job_succeeded(shard, job, "flush")) {
         CHECKED_ASSERT(job->flushed.applied_index >= shard->durable.applied_index);
@@ -196,7 +207,7 @@ static void flush_begun(struct job *job) {
         shard->flusher->live_bytes = live_bytes(shard);
         workers_submit(shard->options.workers, write);
     } else {
-        shard->flusher->is_flushing = false;
+        set_flushing(shard, false);
         shard_resume_install(shard);
     }
 }
@@ -212,7 +223,7 @@ static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
         shard_is_halted(shard) || shard_now_ms(shard) < shard->flusher->retry_after_ms) {
         return;
     }
-    shard->flusher->is_flushing = true;
+    set_flushing(shard, true);
     shard->flusher->throttle_ms = throttle_ms;
     shard->flusher->began_ms = shard_now_ms(shard);
     shard->flusher->due_ms = 0;
@@ -309,11 +320,17 @@ void shard_flush_if_due(struct shard *shard, uint64_t now_ms) {
 
 /* ---- compactions ---- */
 
+static void set_compacting(struct shard *shard, bool is_compacting) {
+    shard->options.replay->compactions.in_flight -= shard->flusher->is_compacting;
+    shard->flusher->is_compacting = is_compacting;
+    shard->options.replay->compactions.in_flight += is_compacting;
+}
+
 static void manifest_saved(struct job *job) {
     struct shard *shard = job->data;
     shard_adopt_job_state(shard, job);
     shard->room = job->has_halted ? shard->room : job->room;
-    shard->flusher->is_compacting = false;
+    set_compacting(shard, false);
     (void)job_succeeded(shard, job, "save the manifest");
     job_free(job);
     shard_resume_after_job(shard);
@@ -328,7 +345,7 @@ static void on_compaction_done(struct job *job) {
     shard->flusher->has_compacted_idle =
         shard->flusher->has_compacted_all && job->compaction.is_idle;
     if (job->code == ERROR_NOSPACE) {
-        shard->flusher->compaction_failed_ms = shard_now_ms(shard);
+        shard->options.replay->compactions.failed_ms = shard_now_ms(shard);
     }
     if (job->code == ERROR_CORRUPT) {
         shard->flusher->corrupt_until_ms = shard_now_ms(shard) + RECHECK_MS;
@@ -340,7 +357,7 @@ static void on_compaction_done(struct job *job) {
     if (did_work) {
         submit(shard, JOB_SAVE_MANIFEST, manifest_saved);
     } else {
-        shard->flusher->is_compacting = false;
+        set_compacting(shard, false);
         shard_resume_after_job(shard);
     }
 }
@@ -365,8 +382,8 @@ void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
     bool is_done = shard->flusher->has_compacted_all &&
                    (shard->flusher->has_compacted_idle || !is_idle) &&
                    now_ms < shard->flusher->compact_again_ms;
-    bool awaits_flush = (shard->flusher->is_flushing ? shard->flusher->began_ms : now_ms) <
-                        shard->flusher->alone_until_ms;
+    bool awaits_flush = now_ms < shard->options.replay->compactions.paused_until_ms ||
+                        shard->options.replay->compactions.lone_flushes > 0;
     if (shard->flusher->is_compacting || is_done || awaits_flush || shard->stopped ||
         shard->is_replacing || now_ms < shard->flusher->retry_after_ms || shard_is_halted(shard) ||
         now_ms < shard->flusher->corrupt_until_ms ||
@@ -376,6 +393,6 @@ void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
     struct job *job = job_new(JOB_COMPACT, shard->options.number, on_compaction_done, shard);
     job->compaction.is_idle = is_idle;
     job->compaction.bytes_per_s = is_idle ? 0 : compaction_rate(shard->options.replay, now_ms);
-    shard->flusher->is_compacting = true;
+    set_compacting(shard, true);
     workers_submit(shard->options.workers, job);
 }

@@ -3,8 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
@@ -357,4 +359,52 @@ SCENARIO(a_clear_is_accepted_while_unflushed_rows_cause_memory_pressure) {
     EXPECT_OF("OK", writer, "FLUSHALL");
     press_memory(false);
     expect_writes_to_resume();
+}
+
+static unsigned compacting_shard;
+
+static bool is_compaction(const struct job *job) {
+    return job->kind == JOB_COMPACT && job->shard == compacting_shard;
+}
+
+static bool is_compaction_or_flush(const struct job *job) {
+    return is_compaction(job) || job->kind == JOB_WRITE_FLUSH;
+}
+
+/* Small rows need less space in a file than in memory, so the flush fits although the free space
+ * is below the size of the memtable. It fails once, beside a compaction of its own shard or of
+ * another one. The space of the deleted value is released only after that flush. */
+SCENARIO_SEEDS(a_flush_that_fails_beside_a_compaction_is_retried_soon, 2) {
+    enum { KEYS = 12000 };
+    bootstrap_cluster((struct cluster_options){.n_shards = SHARDS, .shard_cache = 64 * MIB});
+    settle_levels();
+    commit_journals(NULL);
+    struct node *node = cluster_node(1);
+    struct disk *disk = node->host->disk;
+    const struct shard *shard = shards_get(node->server->shards, 1);
+    struct conn *writer = open_project(1, "writer", 1);
+    store_value(writer, "SET large");
+    run_for_ms(20000);
+    compacting_shard = scenario_seed();
+    hold_selected_jobs(node, is_compaction_or_flush);
+    for (unsigned i = 0; i < KEYS; i += 4) {
+        conn_send(writer, "MSET %u v %u v %u v %u v", i, i + 1, i + 2, i + 3);
+    }
+    for (unsigned i = 0; i < KEYS; i += 4) {
+        EXPECT_NEXT("OK", writer);
+    }
+    EXPECT_OF("1", writer, "DEL large");
+    leave_free(1, MIB);
+    run_for_ms(3000);
+    leave_free(1, MIB); /* The node has deleted its reserve. */
+    UNTIL(shard_is_compacting(shards_get(node->server->shards, compacting_shard)));
+    EXPECT(shard_is_flushing(shard) && shard->state.memtable_bytes > MIB);
+
+    uint64_t index = shard->state.applied_index;
+    disk->writes_until_full = 1;
+    hold_selected_jobs(node, is_compaction);
+    UNTIL(shard_cannot_write_files(shard));
+    hold_selected_jobs(node, NULL);
+    run_for_ms(3000);
+    EXPECT(shard->durable.applied_index >= index);
 }
