@@ -25,6 +25,28 @@ static enum error_code check_origin(const struct backup_manifest *manifest, uint
                      manifest->created, manifest->cluster_id, cluster_id);
 }
 
+/* An interrupted recovery may have left the only copy of a child's projects in its staged file.
+ * Such a copy of an ancestor has no Raft configuration. */
+static enum error_code check_replaceable(const char *restored, unsigned shard, const char *data_dir,
+                                         struct error *error) {
+    char *path = machine_staged_path(data_dir, shard);
+    struct machine_state existing = {0};
+    struct machine_state state = {0};
+    struct error ignored = {0};
+    enum error_code code = ERROR_NONE;
+    if (machine_peek_state(path, &existing, &ignored) == ERROR_NONE && existing.config_index == 0) {
+        code = machine_peek_state(restored, &state, error);
+        if (code == ERROR_NONE && state.applied_index < existing.applied_index) {
+            code = error_set(error, ERROR_MISMATCH,
+                             "%s is newer than the backup, and may be the only copy of its data; "
+                             "to use the backup anyway, move that file away",
+                             path);
+        }
+    }
+    mem_free(path);
+    return code;
+}
+
 static enum error_code put_in_place(const char *dir, const char *file, unsigned shard,
                                     bool is_ancestor, const struct config *config,
                                     struct error *error) {
@@ -33,6 +55,10 @@ static enum error_code put_in_place(const char *dir, const char *file, unsigned 
     const struct machine_options options = {
         .path = path, .cluster = config->cluster, .shard = shard};
     const struct owner owner = owner_of(config->data_dir);
+    enum error_code code = check_replaceable(path, shard, config->data_dir, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
     return owner_chown_directory(&owner, path)
                ? machine_stage(&options, is_ancestor, config->data_dir, error)
                : error_set(error, ERROR_IO,
