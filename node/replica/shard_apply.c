@@ -337,7 +337,7 @@ void shard_apply_committed(struct shard *shard) {
         commit = shard->known_commit;
     }
     if (shard->recovery.step == RECOVERY_APPLYING) {
-        commit = group_last_index(shard->group);
+        commit = shard_recovery_last_index(shard);
     } else if (shard->recovery.step == RECOVERY_REPLAYING) {
         commit = shard->recovery.replay_index;
     }

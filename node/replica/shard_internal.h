@@ -165,6 +165,10 @@ void shard_filter_entry(const struct shard *shard, struct job_entry *entry);
 /* ---- shard_recovery.c ---- */
 
 bool shard_awaits_recovered(const struct shard *shard, const struct snapshot_info *info);
+/* Returns the last entry that the recovery applies. */
+uint64_t shard_recovery_last_index(const struct shard *shard);
+/* Whether a recovery is about to copy the replica's projects, so that no split may drop any. */
+bool shard_recovery_holds_splits(const struct shard *shard);
 /* The state is durable at the recovery point. */
 void shard_on_recovered(struct shard *shard);
 void shard_on_base_installed(struct shard *shard, uint64_t from);

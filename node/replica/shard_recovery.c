@@ -9,7 +9,10 @@
  * clients never see the older state. A crash leaves a valid replica that is merely behind.
  *
  * A replica that has halted at a bad entry takes either path from its own state, and leaves out the
- * offending operation. Its old group may have a leader, but a halted one logs no writes. */
+ * offending operation. Its old group may have a leader, but a halted one logs no writes.
+ *
+ * A replica that only provides the projects of a descendant applies its log up to the first SPLIT,
+ * stages a copy, and is not rebased. It then resembles the source of an interrupted recovery. */
 #include "base/assert.h"
 #include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
@@ -28,8 +31,23 @@ void shard_begin_recovery(struct shard *shard, const struct recovery_point *poin
     shard_apply_committed(shard);
 }
 
+bool shard_recovery_holds_splits(const struct shard *shard) {
+    return shard->recovery.point != NULL && shard->recovery.point->only_stages;
+}
+
+uint64_t shard_recovery_last_index(const struct shard *shard) {
+    if (shard_recovery_holds_splits(shard) && shard_awaits_child(shard)) {
+        return shard_enqueued_index(shard);
+    }
+    uint64_t readable = shard->recovery.point->readable_index;
+    return readable > 0 ? readable : group_last_index(shard->group);
+}
+
 bool shard_cancel_recovery(struct shard *shard) {
     if (!shard->is_replacing) {
+        if (shard_recovery_holds_splits(shard)) {
+            shard_split_reset(shard); /* The SPLIT that it has held may be uncommitted. */
+        }
         shard->recovery = (struct shard_recovery){0};
     }
     return shard->recovery.step == RECOVERY_NONE;
@@ -148,6 +166,9 @@ static void on_rebased(struct job *job) {
     if (shard_found_corruption(shard, job)) {
         shard->is_replacing = false;
         (void)shard_cancel_recovery(shard);
+    } else if (job->code == ERROR_NONE && job->recovery->only_stages) {
+        shard_adopt_job_state(shard, job);
+        shard->recovery.step = RECOVERY_DURABLE;
     } else if (job->code == ERROR_NONE) {
         shard_replace_state(shard, job, buffer_slice(&job->config));
         shard_on_recovered(shard);
@@ -174,7 +195,7 @@ void shard_advance_recovery(struct shard *shard) {
                (shard_is_halted(shard) || may_serve_again(shard))) {
         (void)shard_cancel_recovery(shard);
     } else if (recovery->step == RECOVERY_APPLYING &&
-               has_applied(shard, group_last_index(shard->group))) {
+               has_applied(shard, shard_recovery_last_index(shard))) {
         shard_flush(shard); /* A snapshot for a backup may be waiting for it. */
         shard->is_replacing = true;
         recovery->step = RECOVERY_REBASING;
@@ -192,6 +213,10 @@ bool shard_finish_recovery(struct shard *shard) {
     const struct machine_state *state = &shard->durable;
     struct error error = {0};
     ASSERT(shard->recovery.step == RECOVERY_DURABLE);
+    if (shard->recovery.point->only_stages) {
+        shard->is_replacing = false;
+        return shard_cancel_recovery(shard);
+    }
     if (shard_has_results(shard) || !group_reset(shard->group)) {
         return false;
     }

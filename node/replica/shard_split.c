@@ -137,7 +137,7 @@ void shard_advance_split(struct shard *shard) {
     const struct shard_port *port = &shard->options.port;
     if (split->entry.payload == NULL || split->is_making || shard->stopped ||
         shard_is_halted(shard) || shard_is_applying(shard) || shard->is_replacing ||
-        shard_now_ms(shard) < split->retry_after_ms) {
+        shard_recovery_holds_splits(shard) || shard_now_ms(shard) < split->retry_after_ms) {
         return;
     }
     /* A snapshot has superseded the entry. */
@@ -165,15 +165,20 @@ void shard_advance_split(struct shard *shard) {
     workers_submit(shard->options.workers, job);
 }
 
+static bool has_passed_split(const struct shard *shard) {
+    return shard->split->passed == shard_enqueued_index(shard) + 1 &&
+           !shard_recovery_holds_splits(shard);
+}
+
 bool shard_may_apply_split(struct shard *shard, const struct log_entry *entry) {
-    if (shard->split->passed != shard_enqueued_index(shard) + 1) {
+    if (!has_passed_split(shard)) {
         shard->split->entry = (struct job_entry){.index = shard_enqueued_index(shard) + 1,
                                                  .term = entry->term,
                                                  .kind = MACHINE_COMMANDS,
                                                  .payload = payload_ref(entry->payload)};
         shard_advance_split(shard);
     }
-    return shard->split->passed == shard_enqueued_index(shard) + 1;
+    return has_passed_split(shard);
 }
 
 /* ---- the child ---- */

@@ -285,6 +285,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a plan offers to empty a child that its parent is about to create",
         "scenario/will_create_its_child", "node/cluster/recovery/controller.c",
         "awaits_parent(census, number) ||", "(awaits_parent(census, number) && false) ||"),
+    "recovery-drops-older-parent": (
+        "a plan offers to empty a child whose projects an older replica of its parent has",
+        "scenario/older_replica_of_its_ancestor", "node/cluster/recovery/controller.c",
+        "is_intact(own) && own->replica.applied < split->index", "own->replica.applied == 0"),
+    "recovery-revives-split": (
+        "a node learns a split from a backup, although an earlier recovery has abandoned it",
+        "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",
+        "applied >= split->index || (applied == 0", "(applied == 0"),
     "split-ignores-new-learner": (
         "a split starts before a new learner can create the child",
         "scenario/child_on_a_new_learner", "node/cluster/split/controller.c",

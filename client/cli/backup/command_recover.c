@@ -5,6 +5,7 @@
 
 #include "base/json.h"
 #include "base/plural.h"
+#include "base/shard_set.h"
 #include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
 #include "os/clock.h"
@@ -26,6 +27,7 @@ struct recovery {
     uint64_t within_ms;
     ikv_reply *plan;
     char id[NUMBER_SIZE];
+    struct shard_set staged;
 };
 
 static bool field_is(const ikv_value *map, const char *name, const char *text) {
@@ -151,12 +153,16 @@ static int make_plan(struct recovery *recovery, bool may_stage) {
 }
 
 /* Shards with a survivor are restored too, because the archive may be ahead of the survivor. */
-static int stage_shards(const struct recovery *recovery, const ikv_value *shards) {
+static int stage_shards(struct recovery *recovery, const ikv_value *shards) {
     for (size_t i = 0; i < shards->size; i++) {
         const ikv_value *shard = &shards->elements[i];
         uint64_t number = cli_field_number(shard, "shard");
+        if (number >= LIMIT_SHARDS || shard_set_has(&recovery->staged, (unsigned)number)) {
+            continue;
+        }
         if (restore_staged_copy(recovery->cli, recovery->arguments, number,
                                 cli_field_number(shard, "first_slot")) == EXIT_OK) {
+            shard_set_add(&recovery->staged, (unsigned)number);
             continue;
         }
         if (field_is(shard, "source", "none") || field_is(shard, "source", "empty")) {
@@ -171,7 +177,7 @@ static int stage_shards(const struct recovery *recovery, const ikv_value *shards
     return EXIT_OK;
 }
 
-static int stage_backups(struct recovery *recovery) {
+static int stage_planned(struct recovery *recovery) {
     ikv_reply *status = NULL;
     int error =
         send_request(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &status);
@@ -180,6 +186,17 @@ static int stage_backups(struct recovery *recovery) {
     ikv_reply_free(status);
     code = code == EXIT_OK ? stage_shards(recovery, list_of(recovery, "shards")) : code;
     return code == EXIT_OK ? make_plan(recovery, false) : code;
+}
+
+/* A restored copy can reveal a split, whose child then joins the plan. */
+static int stage_backups(struct recovery *recovery) {
+    size_t n_planned;
+    int code;
+    do {
+        n_planned = list_of(recovery, "shards")->size;
+        code = stage_planned(recovery);
+    } while (code == EXIT_OK && list_of(recovery, "shards")->size > n_planned);
+    return code;
 }
 
 /* --- showing the plan ------------------------------------------------------------------------- */

@@ -129,16 +129,34 @@ static bool is_changing(const struct census *census, unsigned shard, bool has_qu
     return offered > 0 && offered >= needed;
 }
 
-/* Whether the shard has no replica yet, and a parent with a quorum is about to create it. */
-static bool awaits_parent(const struct census *census, unsigned shard) {
-    const struct split *split = slot_map_find_split(census->slots, shard);
-    for (unsigned i = 0; i < census->n && split != NULL; i++) {
-        if (is_intact(shard_at(census->nodes[i], shard)) ||
-            shard_at(census->nodes[i], split->parent)->replica.applied >= split->index) {
-            return false;
+/* Whether a voter that the leader can reach has yet to apply the entry at `index`. */
+static bool has_voter_behind(const struct census *census, unsigned shard,
+                             const struct shard_inventory *leader, uint64_t index) {
+    for (unsigned i = 0; i < leader->n_reachable && (leader->flags & REPLICA_LEADS) != 0; i++) {
+        const struct shard_inventory *voter =
+            shard_at(census_find(census, leader->reachable[i]), shard);
+        if (is_intact(voter) && voter->replica.applied < index) {
+            return true;
         }
     }
-    return split != NULL && assess_shard(census, split->parent).can_heal;
+    return false;
+}
+
+/* Whether the shard has no replica yet, and a parent with a quorum may be about to create it. */
+static bool awaits_parent(const struct census *census, unsigned shard) {
+    const struct split *split = slot_map_find_split(census->slots, shard);
+    bool is_applied = false;
+    bool is_pending = false;
+    for (unsigned i = 0; i < census->n && split != NULL; i++) {
+        const struct shard_inventory *parent = shard_at(census->nodes[i], split->parent);
+        if (is_intact(shard_at(census->nodes[i], shard))) {
+            return false;
+        }
+        is_applied |= parent->replica.applied >= split->index;
+        is_pending |= has_voter_behind(census, split->parent, parent, split->index);
+    }
+    return split != NULL && (is_pending || !is_applied) &&
+           assess_shard(census, split->parent).can_heal;
 }
 
 /* --- nodes ------------------------------------------------------------------------------------ */
@@ -246,7 +264,7 @@ static void find_lost_directories(const struct census *census, struct recovery_p
 
 /* Orders sources that have the same data. */
 static unsigned source_cost(const struct planned_shard *option) {
-    return 2U * option->is_staged + (option->step.base_node != 0);
+    return 4U * option->is_on_older_node + 2U * option->is_staged + (option->step.base_node != 0);
 }
 
 /* A corrupt replica cannot send snapshots, so it is the last resort however long its log is. */
@@ -281,6 +299,7 @@ static void consider_node(const struct inventory *node, bool leads, struct plann
     struct planned_shard option = *best;
     option.step.node = node->node;
     option.step.leader = leads ? node->node : 0;
+    option.is_on_older_node = node->is_older;
     option.step.source = is_corrupt ? SOURCE_CORRUPT_REPLICA : SOURCE_REPLICA;
     option.copy = own->replica;
     option.is_staged = false;
@@ -319,6 +338,7 @@ static void consider_log(const struct census *census, const struct inventory *no
     option.step.node = node->node;
     option.step.leader = repairs || may_lead(newest_root(census), node) ? node->node : 0;
     option.step.mode = repairs ? MODE_REPAIR : MODE_REBASE;
+    option.is_on_older_node = node->is_older;
     option.copy.last = own->log_last;
     for (unsigned i = 0; i < census->n; i++) {
         const struct shard_inventory *peer = shard_at(census->nodes[i], best->step.shard);
@@ -354,7 +374,52 @@ static void consider_parent(const struct census *census, const struct recovery_p
             option.step.source = SOURCE_PARENT;
             option.step.mode = MODE_REBASE;
             option.committed = best->committed;
+            option.needs_staging = false;
             *best = option;
+        }
+    }
+}
+
+static bool is_rebased(const struct recovery_plan *plan, unsigned shard) {
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        if (plan->shards[i].step.shard == shard) {
+            return plan->shards[i].step.mode == MODE_REBASE;
+        }
+    }
+    return false;
+}
+
+/* An ancestor continues from its most recent copy, which may have given the shard's projects away.
+ * An older replica still has them, and must stage them before the recovery replaces it. */
+static void consider_ancestor(const struct census *census, const struct inventory *node,
+                              const struct split *split, struct planned_shard *best) {
+    const struct shard_inventory *own = shard_at(node, split->parent);
+    uint64_t staged = shard_at(node, best->step.shard)->staged.applied;
+    bool has_staged = staged > 0 && staged == own->replica.applied;
+    struct planned_shard option = {
+        .step = {.shard = best->step.shard,
+                 .source = SOURCE_PARENT,
+                 .node = node->node,
+                 .leader = may_lead(newest_root(census), node) ? node->node : 0},
+        .copy = own->replica,
+        .committed = best->committed,
+        .holder = split->parent,
+        .needs_staging = true,
+        .is_on_older_node = node->is_older};
+    if (option.copy.last.index >= split->index) {
+        option.copy.last.index = split->index - 1;
+    }
+    if (is_intact(own) && own->replica.applied < split->index && !has_staged &&
+        option.copy.last.index > best->copy.last.index && is_better(&option, best)) {
+        *best = option;
+    }
+}
+
+static void consider_ancestors(const struct census *census, const struct recovery_plan *plan,
+                               const struct split *split, struct planned_shard *best) {
+    for (; split != NULL; split = slot_map_find_split(census->slots, split->parent)) {
+        for (unsigned i = 0; i < census->n && is_rebased(plan, split->parent); i++) {
+            consider_ancestor(census, census->nodes[i], split, best);
         }
     }
 }
@@ -369,6 +434,18 @@ static bool lacks_root(const struct census *census) {
     return is_unopened && shard_at(newest_root(census), 0)->replica.last.index == 0;
 }
 
+/* A split proves that the entries before it were committed. The child inherits them. */
+static uint64_t committed_before_splits(const struct slot_map *slots, unsigned shard) {
+    uint64_t index = 0;
+    for (unsigned child = slots->n_bootstrap_shards; child < slot_map_shards(slots); child++) {
+        const struct split *split = slot_map_find_split(slots, child);
+        if (child == shard || split->parent == shard) {
+            index = greater(index, split->index - 1);
+        }
+    }
+    return index;
+}
+
 static void describe_choice(const struct census *census, const struct assessment *assessment,
                             struct planned_shard *best) {
     const struct shard_inventory *newest = assessment->newest;
@@ -379,6 +456,8 @@ static void describe_choice(const struct census *census, const struct assessment
                      log_position_is_before(best->copy.last, newest->log_last);
     best->is_verified = best->step.source != SOURCE_CORRUPT_REPLICA &&
                         (shard_at(node, best->holder)->checks & check) != 0;
+    best->committed =
+        greater(best->committed, committed_before_splits(census->slots, best->step.shard));
     best->logged = drops_log ? newest->log_last.index : 0;
     best->log_node = drops_log ? assessment->newest_node : 0;
     best->could_replay = drops_log && best->is_staged && best->log_node != best->step.node &&
@@ -410,6 +489,7 @@ static struct planned_shard plan_shard(const struct census *census,
     }
     if (split != NULL) {
         consider_parent(census, plan, split, &best);
+        consider_ancestors(census, plan, split, &best);
     }
     ensure_leader(census, &best.step);
     if (assessment->can_serve && best.step.mode != MODE_REPAIR) {
@@ -507,7 +587,8 @@ static uint64_t mix_hash(uint64_t hash, uint64_t value) {
 }
 
 /* The source's node is left out: it changes when a corrupt replica is rebuilt, but the data does
- * not. A repair loses nothing, however far the shard's log has grown. */
+ * not. A repair loses nothing, however far the shard's log has grown. The staging of an
+ * ancestor's replica is a part of the plan, and must not change it. */
 static uint64_t compute_plan_id(const struct census *census, const struct recovery_plan *plan) {
     uint64_t id = 0;
     for (unsigned i = 0; i < plan->n_lost; i++) {
@@ -518,13 +599,15 @@ static uint64_t compute_plan_id(const struct census *census, const struct recove
     }
     for (unsigned i = 0; i < plan->n_shards; i++) {
         const struct planned_shard *shard = &plan->shards[i];
-        id = mix_hash(mix_hash(mix_hash(id, shard->step.shard), shard->step.source),
-                      shard->step.mode);
+        enum recovery_source source = shard->needs_staging ? SOURCE_STAGED : shard->step.source;
+        bool is_own_replica = !shard->is_staged && shard->holder == shard->step.shard;
+        id = mix_hash(mix_hash(mix_hash(id, shard->step.shard), source), shard->step.mode);
         if (shard->step.source == SOURCE_HALTED_REPLICA) {
             id = mix_hash(mix_hash(id, shard->discarded.index), shard->discarded.operation);
         }
         if (shard->step.mode != MODE_REPAIR) {
-            id = mix_hash(mix_hash(id, shard->copy.last.index), shard->copy.last.term);
+            id = mix_hash(mix_hash(id, shard->copy.last.index),
+                          is_own_replica ? shard->copy.last.term : 0);
         }
     }
     return id | 1;
@@ -606,12 +689,25 @@ enum error_code recovery_decide(const struct census *census, struct recovery_con
     return ERROR_NONE;
 }
 
+/* Whether the source may know a split that its node has not reported. */
+static bool may_hide_split(const struct planned_shard *shard) {
+    return shard->step.mode != MODE_REPAIR &&
+           (shard->is_staged || shard->copy.applied < shard->copy.last.index);
+}
+
 static enum error_code check_source(const struct inventory *node, const struct planned_shard *shard,
                                     struct error *error) {
     const struct recovery_step *step = &shard->step;
     const struct shard_inventory *own = shard_at(node, step->shard);
     if (step->source == SOURCE_HALTED_REPLICA && !node->knows_bad_entries) {
         return REFUSE(error, REASON_DISCARD_NEEDS_UPGRADE, .node = node->node);
+    }
+    if (node->node == step->node && node->is_older &&
+        (shard->needs_staging || may_hide_split(shard))) {
+        return error_set(error, ERROR_GENERIC,
+                         "node %u has the best copy of shard %u, but its older release could lose "
+                         "the data of a recent split; upgrade that node first",
+                         node->node, step->shard);
     }
     uint64_t copied = shard->is_staged && node->node == step->node ? own->staged_bytes : 0;
     bool writes = step->mode != MODE_REPAIR || node->node == step->node;

@@ -23,6 +23,8 @@ struct planned_shard {
     uint64_t committed; /* the highest index that is known to have been committed */
     unsigned holder;    /* the shard that `copy` belongs to: this one or an ancestor */
     bool is_staged;     /* The state comes from a staged copy. */
+    bool needs_staging; /* It comes from a replica of `holder` that the plan is going to replace. */
+    bool is_on_older_node;
     bool is_verified;
     uint64_t logged;            /* the end of a more recent log that the plan cannot use, or 0 */
     uint32_t log_node;          /* has that log */

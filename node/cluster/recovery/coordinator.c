@@ -38,8 +38,9 @@ struct coordinator {
     struct recovery_consent consent;
     uint64_t confirmed; /* the id of the latest confirmed plan, or 0 */
     uint64_t confirmed_ms;
-    struct error outcome;  /* of that plan */
-    struct error obstacle; /* what that plan is waiting for, if the operator should know */
+    struct shard_set staged; /* from an ancestor's replica, for that plan */
+    struct error outcome;    /* of that plan */
+    struct error obstacle;   /* what that plan is waiting for, if the operator should know */
 };
 
 struct coordinator *coordinator_new(const struct local_node *local, struct shards *shards,
@@ -93,6 +94,8 @@ bool coordinator_receive(struct coordinator *coordinator, uint64_t from, struct 
         mem_free(inventory);
         return false;
     }
+    inventory->is_older =
+        registry_get(coordinator->registry, from)->handshake.level < MACHINE_LEVEL_8;
     record_inventory(coordinator, inventory);
     return true;
 }
@@ -198,7 +201,8 @@ static enum error_code list_fences(struct coordinator *coordinator, struct error
     return ERROR_NONE;
 }
 
-static enum error_code begin_fencing(struct coordinator *coordinator, struct error *error) {
+/* A node carries out one order for each ballot. */
+static void choose_ballot(struct coordinator *coordinator) {
     struct survey *survey = coordinator->survey;
     uint64_t ballot = 0;
     for (unsigned i = 0; i < coordinator->census.n; i++) {
@@ -207,12 +211,36 @@ static enum error_code begin_fencing(struct coordinator *coordinator, struct err
     }
     survey->kind = SURVEY_FENCE;
     survey->ballot = ((ballot >> BALLOT_SHIFT) + 1) << BALLOT_SHIFT | coordinator->local->id;
+    survey->n_steps = 0;
+}
+
+static enum error_code begin_fencing(struct coordinator *coordinator, struct error *error) {
+    choose_ballot(coordinator);
     enum error_code code =
         recovery_only_repairs(coordinator->plan) ? ERROR_NONE : list_fences(coordinator, error);
     if (code == ERROR_NONE) {
         enter_phase(coordinator, PHASE_FENCING);
     }
     return code;
+}
+
+/* No shard is recovered yet, because the ancestor's new leader would replace the replica. When the
+ * copy is staged, the coordinator returns to PHASE_FENCING, which verifies it. */
+static enum error_code begin_staging(struct coordinator *coordinator,
+                                     const struct planned_shard *shard, struct error *error) {
+    const struct recovery_step *step = &shard->step;
+    struct survey *survey = coordinator->survey;
+    if (shard_set_has(&coordinator->staged, step->shard)) {
+        return REFUSE(error, REASON_RECOVERY_INTERRUPTED, .node = step->node,
+                      .detail = "the copy of the parent shard could not be staged");
+    }
+    shard_set_add(&coordinator->staged, step->shard);
+    survey->steps[survey->n_steps++] = (struct recovery_step){
+        .shard = (uint16_t)shard->holder, .source = SOURCE_REPLICA, .node = step->node};
+    survey->steps[survey->n_steps++] =
+        (struct recovery_step){.shard = step->shard, .source = SOURCE_PARENT, .node = step->node};
+    enter_phase(coordinator, PHASE_RECOVERING);
+    return ERROR_NONE;
 }
 
 static enum error_code begin_recovering(struct coordinator *coordinator, struct error *error) {
@@ -230,6 +258,11 @@ static enum error_code begin_recovering(struct coordinator *coordinator, struct 
         return code;
     }
     survey->kind = SURVEY_RECOVER;
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        if (plan->shards[i].needs_staging) {
+            return begin_staging(coordinator, &plan->shards[i], error);
+        }
+    }
     for (unsigned i = 0; i < plan->n_shards; i++) {
         const struct planned_shard *shard = &plan->shards[i];
         survey->steps[survey->n_steps++] = shard->step;
@@ -272,7 +305,7 @@ static enum error_code check_progress(struct coordinator *coordinator, struct er
     for (unsigned i = 0; i < ROLES * (unsigned)survey->n_steps; i++) {
         const struct recovery_step *step = &survey->steps[i / ROLES];
         const uint32_t ids[ROLES] = {step->node, step->leader, recovery_state_node(step)};
-        uint32_t id = ids[i % ROLES];
+        uint32_t id = ids[i % ROLES] != 0 ? ids[i % ROLES] : step->node;
         const struct inventory *node = census_find(&coordinator->census, id);
         const char *failure = failure_of(coordinator, node);
         if (failure != NULL || has_lost_copy(step, node)) {
@@ -288,6 +321,11 @@ static enum error_code check_progress(struct coordinator *coordinator, struct er
     if (working != 0) {
         coordinator->deadline_ms = clock_monotonic_ms() + PHASE_TIMEOUT_MS;
         return REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = working);
+    }
+    if (survey->steps[0].leader == 0) {
+        choose_ballot(coordinator);
+        enter_phase(coordinator, PHASE_FENCING);
+        return ERROR_NONE;
     }
     say_warn("recovery complete", "plan=%016" PRIx64, coordinator->confirmed);
     coordinator->survey->kind = SURVEY_CLEAN_UP;
@@ -483,6 +521,7 @@ static enum error_code confirm(struct coordinator *coordinator,
         }
     }
     coordinator->confirmed = id;
+    coordinator->staged = (struct shard_set){0};
     coordinator->confirmed_ms = clock_monotonic_ms();
     coordinator->outcome = (struct error){0};
     enter_phase(coordinator, PHASE_CHECKING);

@@ -31,6 +31,7 @@ struct executor {
     struct local_node *local;
     struct shards *shards;
     struct registry *registry;
+    const struct log_scanner *scanner;
     bool is_building; /* one snapshot at a time, because flushes need the thread pool too */
     struct error failure;
     unsigned n_tasks;
@@ -38,11 +39,12 @@ struct executor {
 };
 
 struct executor *executor_new(struct local_node *local, struct shards *shards,
-                              struct registry *registry) {
+                              struct registry *registry, const struct log_scanner *scanner) {
     struct executor *executor = mem_zalloc(1, sizeof *executor);
     executor->local = local;
     executor->shards = shards;
     executor->registry = registry;
+    executor->scanner = scanner;
     return executor;
 }
 
@@ -173,6 +175,7 @@ static void add_task(struct executor *executor, struct recovery_step step,
                                     .index = point.index,
                                     .term = point.term,
                                     .level = executor_known_level(executor->shards),
+                                    .only_stages = step.leader == 0,
                                     .slots.n_bootstrap_shards = config->shards}};
     (void)slot_map_merge(&task->point.slots, shards_slots(executor->shards));
     struct task *parent = parent_task(task);
@@ -181,6 +184,11 @@ static void add_task(struct executor *executor, struct recovery_step step,
     }
     if (step.shard >= shards_count(executor->shards)) {
         fail(task, "this node does not know the shard");
+        return;
+    }
+    struct log_position last;
+    if (!task->needs_base && log_scanner_find_damage(executor->scanner, step.shard, &last)) {
+        task->point.readable_index = last.index;
     }
 }
 
@@ -214,7 +222,9 @@ void executor_start(struct executor *executor, const struct survey *order) {
             halt_superseded(executor, step.shard);
             prevent_retry(executor, step.shard, order->point.index);
         }
-        if (step.node == executor->local->id || step.leader == executor->local->id) {
+        if (step.leader == 0 && executor->n_tasks > 0) {
+            shard_set_add(&executor->tasks[0].point.orphans, step.shard);
+        } else if (step.node == executor->local->id || step.leader == executor->local->id) {
             add_task(executor, step, order->point);
         }
     }
@@ -291,7 +301,7 @@ static void begin_at_source(struct task *task) {
         source == SOURCE_PARENT && replica->state.applied_index > 0 && !shard_is_halted(replica);
     if (source == SOURCE_REPLICA && shard_is_quarantined(replica)) {
         fail(task, "the replica is corrupt");
-    } else if (!write_members(task)) {
+    } else if (!task->point.only_stages && !write_members(task)) {
         fail(task, "this node's replica of shard 0 does not list the new leader");
     } else if (source == SOURCE_REPLICA || source == SOURCE_CORRUPT_REPLICA || is_created) {
         set_state(task, TASK_RUNNING);
@@ -356,7 +366,11 @@ static enum error_code end_joining(struct local_node *local, unsigned shard, str
 
 static void finish(struct task *task) {
     struct error error = {0};
-    if (end_joining(task->executor->local, task->step.shard, &error) != ERROR_NONE) {
+    if (task->point.only_stages) {
+        if (shard_finish_recovery(replica_of(task))) {
+            set_state(task, TASK_DONE);
+        }
+    } else if (end_joining(task->executor->local, task->step.shard, &error) != ERROR_NONE) {
         if (local_log_is_due(&task->requested_ms, REQUEST_INTERVAL_MS)) {
             say_warn("cannot recover a shard; retrying", "shard=%u reason=%s", task->step.shard,
                      error.message);

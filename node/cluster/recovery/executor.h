@@ -1,12 +1,13 @@
 /* Carries out the steps of a confirmed recovery plan that involve this node. Event loop only. */
 #pragma once
 
+#include "node/cluster/recovery/log_scanner.h"
 #include "node/cluster/recovery/messages.h"
 
 struct executor;
 
 struct executor *executor_new(struct local_node *local, struct shards *shards,
-                              struct registry *registry);
+                              struct registry *registry, const struct log_scanner *scanner);
 void executor_free(struct executor *executor);
 
 /* Returns the highest feature level of this node's replicas. All members support that level. */

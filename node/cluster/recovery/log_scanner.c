@@ -16,6 +16,9 @@ struct log_scanner {
     unsigned reading_shard;
     uint64_t warned_ms;
     struct log_position scanned[LIMIT_SHARDS]; /* the last entry that was examined */
+    unsigned n_reading;
+    uint64_t suspect_until[LIMIT_SHARDS];      /* A read of the entries before it has failed. */
+    struct log_position corrupt[LIMIT_SHARDS]; /* the entry at which the scan has stopped */
 };
 
 struct log_scanner *log_scanner_new(const struct local_node *local, struct shards *shards,
@@ -32,6 +35,21 @@ static struct log_position position_at(const struct log *log, unsigned shard, ui
     enum log_entry_kind kind;
     return log_lookup(log, shard, index, &position.term, &kind) ? position
                                                                 : (struct log_position){0};
+}
+
+bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,
+                             struct log_position *last) {
+    const struct log *log = shards_log(scanner->shards);
+    const struct machine_state *state = &shards_get(scanner->shards, shard)->state;
+    const struct log_position corrupt = scanner->corrupt[shard];
+    if (corrupt.index <= state->applied_index ||
+        position_at(log, shard, corrupt.index).term != corrupt.term) {
+        return false;
+    }
+    *last = corrupt.index - 1 > state->applied_index
+                ? position_at(log, shard, corrupt.index - 1)
+                : (struct log_position){state->applied_index, state->applied_term};
+    return true;
 }
 
 /* The scan starts again if a new leader has replaced the entries that it has examined. */
@@ -68,10 +86,13 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
     for (unsigned i = 0; i < n; i++) {
         examine(scanner, shard, first + i, entries[i]);
     }
-    /* A recovery cannot apply this log either, and must remain possible from other copies. */
-    if (code == ERROR_CORRUPT) {
-        say_warn("ignoring the unreadable end of a log", "shard=%u index=%" PRIu64, shard, first);
-        scanner->scanned[shard] = position_at(log, shard, log_state(log, shard).last);
+    /* The error does not name the entry, so the scan repeats the range one entry at a time. */
+    if (code == ERROR_CORRUPT && scanner->n_reading > 1) {
+        scanner->suspect_until[shard] = first + scanner->n_reading;
+    } else if (code == ERROR_CORRUPT) {
+        say_warn("ignoring the unreadable end of a log", "shard=%u index=%" PRIu64 " detail=%s",
+                 shard, first, "the log is corrupt; replace this node after the recovery");
+        scanner->corrupt[shard] = position_at(log, shard, first);
     }
     /* The error may be temporary, and the entries may list a split, so the next survey retries. */
     if (code == ERROR_IO && local_log_is_due(&scanner->warned_ms, WARN_EVERY_MS)) {
@@ -79,7 +100,7 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
                  "shard=%u index=%" PRIu64 " detail=%s", shard, first,
                  "the plan waits for this node; if its disk has failed, stop the node");
     }
-    if (n > 0 && !scanner->local->is_stopping) {
+    if ((n > 0 || code == ERROR_CORRUPT) && !scanner->local->is_stopping) {
         (void)log_scanner_catch_up(scanner);
     }
 }
@@ -88,16 +109,18 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
 static void scan_shard(struct log_scanner *scanner, unsigned shard) {
     struct log *log = shards_log(scanner->shards);
     uint64_t index = next_index(scanner, shard);
-    uint64_t end = log_state(log, shard).last + 1;
+    struct log_position last = {.index = log_state(log, shard).last};
+    bool is_damaged = log_scanner_find_damage(scanner, shard, &last);
+    uint64_t end = is_damaged ? scanner->corrupt[shard].index : last.index + 1;
     for (struct log_entry entry; index < end && log_cached(log, shard, index, &entry); index++) {
         examine(scanner, shard, index, entry);
     }
     if (index < end) {
         scanner->is_reading = true;
         scanner->reading_shard = shard;
-        log_read(log, shard, index,
-                 end - index < READ_ENTRIES ? (unsigned)(end - index) : READ_ENTRIES, READ_BYTES,
-                 on_read, scanner);
+        uint64_t most = index < scanner->suspect_until[shard] ? 1 : READ_ENTRIES;
+        scanner->n_reading = (unsigned)(end - index < most ? end - index : most);
+        log_read(log, shard, index, scanner->n_reading, READ_BYTES, on_read, scanner);
     }
 }
 

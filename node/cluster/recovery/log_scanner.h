@@ -16,3 +16,7 @@ struct log_scanner *log_scanner_new(const struct local_node *local, struct shard
 /* Returns true if the node knows every split that its logs mention. Otherwise the scan continues in
  * the background. */
 bool log_scanner_catch_up(struct log_scanner *scanner);
+/* Returns true if the scan has found a corrupt record that the replica has yet to apply, and sets
+ * *last to the entry before it. A recovery applies the log only that far. */
+bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,
+                             struct log_position *last);

@@ -80,6 +80,8 @@ struct inventory {
     bool cannot_verify;
     uint64_t free_bytes;
     bool knows_bad_entries;
+    /* Not encoded. The node's release does not look for splits in logs and staged copies. */
+    bool is_older;
 };
 
 enum recovery_source {
@@ -98,6 +100,8 @@ enum recovery_mode {
     MODE_REPAIR     /* Only the source's state is replaced. Raft continues as it is. */
 };
 
+/* A survey whose steps have no leader recovers nothing. It names an ancestor and then a descendant,
+ * for which the node stages a copy of its replica of the ancestor. */
 struct recovery_step {
     uint16_t shard;
     enum recovery_source source;

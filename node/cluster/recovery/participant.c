@@ -47,6 +47,7 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
                                     const struct archive *archive, struct splitter *splitter,
                                     struct fences *fences, const struct disk_monitor *disk) {
     struct participant *participant = mem_alloc(sizeof *participant);
+    struct log_scanner *scanner = log_scanner_new(local, shards, splitter);
     *participant = (struct participant){.local = local,
                                         .shards = shards,
                                         .registry = registry,
@@ -55,9 +56,9 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
                                         .splitter = splitter,
                                         .fences = fences,
                                         .disk = disk,
-                                        .scanner = log_scanner_new(local, shards, splitter),
-                                        .verifier = verifier_new(local, shards),
-                                        .executor = executor_new(local, shards, registry)};
+                                        .scanner = scanner,
+                                        .verifier = verifier_new(local, shards, splitter, fences),
+                                        .executor = executor_new(local, shards, registry, scanner)};
     return participant;
 }
 
@@ -141,6 +142,7 @@ static void describe_shard(const struct participant *participant, unsigned shard
     to->replica = copy_of(&replica->state);
     to->replica.last = group_last_position(replica->group);
     to->log_last = to->replica.last;
+    (void)log_scanner_find_damage(participant->scanner, shard, &to->replica.last);
     to->log_first = log_state(shards_log(participant->shards), shard).first;
     if ((to->flags & REPLICA_UNOPENED) != 0) {
         to->replica = (struct shard_copy){.applied = shard_rebuild_index(replica)};

@@ -21,20 +21,26 @@ struct queue {
 struct verifier {
     struct local_node *local;
     struct shards *shards;
+    struct splitter *splitter;
+    const struct fences *fences;
     struct queue replicas;
     struct shard_scrub scrub;
     struct queue staged;
     uint64_t staged_index[LIMIT_SHARDS]; /* distinguishes a copy that was staged again */
-    unsigned staged_shard; /* The thread pool owns this field and the next while in flight. */
+    unsigned staged_shard; /* The thread pool owns this field and the next two while in flight. */
+    struct slot_map staged_slots;
     struct error staged_error;
     struct error failure; /* other than corruption; reported until `retry_ms` */
     uint64_t retry_ms;
 };
 
-struct verifier *verifier_new(struct local_node *local, struct shards *shards) {
+struct verifier *verifier_new(struct local_node *local, struct shards *shards,
+                              struct splitter *splitter, const struct fences *fences) {
     struct verifier *verifier = mem_zalloc(1, sizeof *verifier);
     verifier->local = local;
     verifier->shards = shards;
+    verifier->splitter = splitter;
+    verifier->fences = fences;
     return verifier;
 }
 
@@ -90,11 +96,45 @@ static void verify_on_pool(void *data) {
                                             .shard = verifier->staged_shard,
                                             .level_max = release_level()};
     error->code = machine_verify(&options, &state, error);
+    if (error->code == ERROR_NONE) {
+        error->code = machine_read_slots(&options, &verifier->staged_slots, error);
+    }
     if (error->code == ERROR_CORRUPT) {
         (void)files_rename(path, aside, error); /* A failure replaces the error. */
     }
     mem_free(aside);
     mem_free(path);
+}
+
+/* A split is a fact, unless an earlier recovery has continued its parent without it. The replica of
+ * the parent has then passed the split's index, so only a node that has one can tell. */
+static bool may_learn(const struct verifier *verifier, const struct slot_map *listed) {
+    bool has_recovered = fences_list(verifier->fences)->cluster_id != 0;
+    for (unsigned child = listed->n_bootstrap_shards; child < slot_map_shards(listed); child++) {
+        const struct split *split = slot_map_find_split(listed, child);
+        const struct split *known = slot_map_find_split(shards_slots(verifier->shards), child);
+        if (known != NULL &&
+            (known->parent != split->parent || known->first != split->first ||
+             known->last != split->last || (known->index != 0 && known->index != split->index))) {
+            return false;
+        }
+        if (child >= shards_count(verifier->shards) &&
+            split->parent < shards_count(verifier->shards)) {
+            uint64_t applied = shards_get(verifier->shards, split->parent)->state.applied_index;
+            if (applied >= split->index || (applied == 0 && has_recovered)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+/* A split that is only planned has moved no data, and the cluster may have a different plan. */
+static void learn_splits(const struct verifier *verifier, struct slot_map listed) {
+    listed.n_splits = slot_map_shards(&listed) - listed.n_bootstrap_shards;
+    if (may_learn(verifier, &listed)) {
+        splitter_learn(verifier->splitter, &listed);
+    }
 }
 
 static void on_verified(void *data) {
@@ -105,6 +145,10 @@ static void on_verified(void *data) {
                  verifier->staged_shard, error->message,
                  "the recovery cannot use this copy; run invoke-kv cluster recover --from again");
     }
+    if (error->code == ERROR_NONE && !verifier->local->is_stopping) {
+        learn_splits(verifier, verifier->staged_slots);
+    }
+    slot_map_free(&verifier->staged_slots);
     verifier->staged.is_in_flight = false;
     finish(verifier, &verifier->staged, verifier->staged_shard, error->code, error->message);
 }

@@ -58,6 +58,18 @@ enum error_code machine_copy_staged(const struct machine_options *options, const
     return code;
 }
 
+/* Whether the machine has yet to apply the split that leads to this descendant. */
+static bool has_projects_of(const struct machine *machine, const struct slot_map *slots,
+                            unsigned descendant) {
+    const struct split *split = slot_map_find_split(slots, descendant);
+    while (split != NULL && split->parent != machine->catalog.shard) {
+        descendant = split->parent;
+        split = slot_map_find_split(slots, descendant);
+    }
+    const struct split *own = slot_map_find_split(&machine->catalog.slots, descendant);
+    return own == NULL || own->index == 0;
+}
+
 static enum error_code stage_orphans(struct machine *machine, const struct recovery_point *point,
                                      struct error *error) {
     char *path = files_path_with_suffix(machine->tables.database.path, ".incoming-orphan");
@@ -65,9 +77,8 @@ static enum error_code stage_orphans(struct machine *machine, const struct recov
     SHARD_SET_EACH (child, &point->orphans) {
         const struct machine_options options = {
             .path = path, .cluster = point->cluster, .shard = child};
-        const struct split *split = slot_map_find_split(&machine->catalog.slots, child);
         /* A split that this machine has applied has created the child in the usual way. */
-        if (code == ERROR_NONE && (split == NULL || split->index == 0)) {
+        if (code == ERROR_NONE && has_projects_of(machine, &point->slots, child)) {
             code = machine_export(machine, path, error);
             code =
                 code == ERROR_NONE ? machine_stage(&options, true, point->data_dir, error) : code;
@@ -86,7 +97,7 @@ enum error_code machine_recover(struct machine *machine, const struct recovery_p
         return code;
     }
     code = stage_orphans(machine, point, error);
-    if (code != ERROR_NONE) {
+    if (code != ERROR_NONE || point->only_stages) {
         return code;
     }
     splits_catch_up(&machine->keyspace, &point->slots);

@@ -17,6 +17,8 @@ struct recovery_point {
     struct buffer config;
     struct slot_map slots;    /* the splits that the cluster knows of */
     struct shard_set orphans; /* children whose data survives only in this shard */
+    uint64_t readable_index;  /* the entry before a corrupt record of the log, or 0 */
+    bool only_stages;         /* The orphans get their copies, but this shard is not rebased. */
 };
 
 /* Stages a copy for each orphan, drops the projects that splits have moved away, and rebases the

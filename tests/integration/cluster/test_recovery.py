@@ -121,8 +121,29 @@ class RecoveryTest(Recoveries):
         self.wait_archived(cluster, 120)
         self.assert_filled(self.restore(cluster, target, "latest"), "later")
 
+    def test_a_split_that_only_the_backup_knows(self):
+        cluster = self.cluster = self.start_cluster(3, shards=2)
+        cluster.wait_newest_level()
+        fill(cluster[1], "before")
+        cluster.wait_caught_up()
+        cluster[1].stop()
+        fill(cluster[2], "later")
+        self.kv("cluster", "split", 1)
+        backup = os.path.join(cluster.directory, "backup")
+        self.kv("backup", backup)
+        for node in cluster.running():
+            node.kill()
+        cluster[1].start()
+        wait_for(lambda: cluster[1].call("PING"), "the survivor")
+        plan = self.plan(*self.source(cluster[1], backup))
+        self.assertEqual([shard["source"] for shard in plan["shards"]], ["staged"] * 3)
+        self.confirm(plan)
+        self.assert_filled(cluster[1], "later")
+
     def test_a_backup_from_before_a_split_replaces_corrupt_shards(self):
         cluster = self.cluster = self.start_cluster(3, shards=2)
+        older = os.path.join(cluster.directory, "older")
+        self.kv("backup", older)
         fill(cluster[1], "before")
         backup = os.path.join(cluster.directory, "backup")
         self.kv("backup", backup)
@@ -136,6 +157,9 @@ class RecoveryTest(Recoveries):
         for node in cluster.nodes:
             node.start()
         wait_for(lambda: all(node.shards()[0]["leader"] for node in cluster.nodes), "shard 0")
+        newest = self.plan(*self.source(cluster[2], backup))["shards"][1]
+        # An interrupted recovery leaves such a copy of the parent too, and it may be the only one.
+        self.assertEqual(self.plan(*self.source(cluster[2], older))["shards"][1], newest)
         plan = self.plan(*self.source(cluster[2], backup))
         parent, child = (shard["projects"] for shard in plan["shards"])
         self.assertEqual((plan["lost_nodes"], sorted(parent + child)), ([], sorted(PROJECTS[3:])))

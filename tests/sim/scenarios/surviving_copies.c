@@ -1,0 +1,327 @@
+/* A recovery keeps what the survivors hold, wherever they hold it, and reports the rest as lost. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/machine/persist/recovery.h"
+#include "node/process/release.h"
+#include "node/server/server_internal.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/quorum_loss.h"
+#include "tests/sim/faults/upgrades.h"
+
+enum { NODE_1 = 2, NODES_2_3 = 4 | 8 };
+
+static bool has(const char *text, const char *part) {
+    return strstr(text, part) != NULL;
+}
+
+static void lead_from_node_2(void) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
+        UNTIL((cluster_transfer(k, 2), run_for_ms(100), leader_of(k)->id == 2));
+    }
+}
+
+static void start(unsigned n_nodes, unsigned n_shards) {
+    loss_start((struct cluster_options){.n_nodes = n_nodes, .n_shards = n_shards});
+    lead_from_node_2();
+}
+
+static void split(unsigned parent, unsigned child) {
+    EXPECT(strtoul(call_node(2, "CLUSTER SPLIT %u", parent), NULL, 10) == child);
+    run_for_ms(1000);
+}
+
+static const struct slot_map *slots_of(unsigned id) {
+    return shards_slots(cluster_node(id)->server->shards);
+}
+
+static unsigned shard_of_project(unsigned id, unsigned project) {
+    char name[16];
+    snprintf(name, sizeof name, "p%u", project);
+    return slot_map_owner(slots_of(id), slot_of(slice_of(name)));
+}
+
+static void write_everywhere(const char *command) {
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        EXPECT(text_starts_with(loss_ask(2, i, command), "OK"));
+    }
+    run_for_ms(200);
+}
+
+static void expect_value(unsigned project, const char *command, const char *value) {
+    expect_text(value, loss_ask(1, project, command), __FILE__, __LINE__);
+}
+
+static uint64_t planned_number(const char *plan, unsigned shard, const char *name) {
+    char step[32];
+    snprintf(step, sizeof step, "[shard, %u, ", shard);
+    EXPECT(has(plan, step));
+    return strtoull(strstr(strstr(plan, step), name) + strlen(name) + strlen(", "), NULL, 10);
+}
+
+/* --- a replica of an ancestor ----------------------------------------------------------------- */
+
+static void halt_newest_shard(void *data) {
+    struct node *node = data;
+    struct shards *shards = node->server->shards;
+    node->may_have_bit_rot = true;
+    shard_quarantine(shards_get(shards, shards_count(shards) - 1), GROUP_HALTED, "testing",
+                     "injected");
+}
+
+/* Node 4 has the best copy of shard 0, but none of the newest shard, which is its child or its
+ * grandchild. Node 1 has those projects only in an unapplied log that includes the SPLIT. */
+SCENARIO_SEEDS(a_recovery_takes_a_child_from_an_older_replica_of_its_ancestor, 16) {
+    unsigned newest = 1 + scenario_seed() % 2, n_moved = 0;
+    start(4, 1);
+    loss_stall(NODE_1, 1);
+    write_everywhere("SET key logged");
+    for (unsigned child = 1; child <= newest; child++) {
+        split(child - 1, child);
+    }
+    loss_stall(NODE_1, 0);
+    write_everywhere("SET key later");
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    run_in_node(cluster_node(4), halt_newest_shard, cluster_node(4));
+    UNTIL(loss_survivors_are_connected());
+    const char *plan = loss_plan(4);
+    EXPECT(has(plan, "source, parent, node, 1") && planned_number(plan, 0, "node") == 4);
+    EXPECT(text_starts_with(loss_confirm(4, plan), "OK"));
+    if (scenario_seed() <= 2) {
+        EXPECT(text_starts_with(loss_outcome(4), "[state, done"));
+        EXPECT(has(loss_plan(4), "[quorum_intact]"));
+    } else {
+        cluster_node(1)->process->crash_is_power_loss = kernel_random(2) == 0;
+        cluster_node(1)->process->die_after_ios = 1 + kernel_random(150);
+        (void)loss_outcome(4);
+        node_kill(cluster_node(1), false);
+        node_start(cluster_node(1));
+        loss_recover(0);
+    }
+    loss_check_counters();
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        bool has_moved = shard_of_project(4, i) == newest;
+        expect_value(i, "GET key", has_moved ? "logged" : "later");
+        n_moved += has_moved;
+    }
+    EXPECT(n_moved > 0 && n_moved < LOSS_PROJECTS);
+    loss_replace();
+}
+
+/* The survivor hears only shard 0, which tells it the index of the split. */
+SCENARIO(a_recovery_reports_the_entries_before_a_split_as_lost) {
+    start(3, 2);
+    loss_stall(NODE_1, 1);
+    write_everywhere("SET key lost");
+    split(1, 2);
+    uint64_t last = slot_map_find_split(slots_of(2), 2)->index - 1;
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+    const char *plan = loss_plan(1);
+    for (unsigned shard = 1; shard <= 2; shard++) {
+        EXPECT(planned_number(plan, shard, "last_index") < last);
+        EXPECT(planned_number(plan, shard, "known_commit") >= last);
+    }
+}
+
+static bool is_of_shard_1(const struct job *job) {
+    return job->shard == 1;
+}
+
+static bool hides_shard_2(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == 1 && message->group == 2;
+}
+
+SCENARIO(a_recovery_waits_for_a_voter_that_has_yet_to_create_the_child) {
+    start(3, 2);
+    hold_selected_jobs(cluster_node(1), is_of_shard_1);
+    lose_messages(hides_shard_2);
+    split(1, 2);
+    loss_kill(bit(cluster_node(3)));
+    run_in_node(cluster_node(2), halt_newest_shard, cluster_node(2));
+    for (unsigned i = 0; i < 100; i++) {
+        run_for_ms(100);
+        EXPECT(text_starts_with(call_node(2, "CLUSTER RECOVER PLAN ALLOWEMPTY"), "BUSY"));
+    }
+    hold_selected_jobs(cluster_node(1), NULL);
+    lose_messages(NULL);
+    run_for_ms(3000);
+    loss_recover(0);
+    loss_check_counters();
+}
+
+/* --- staged copies ---------------------------------------------------------------------------- */
+
+#define BACKUP_PATH "/data/backup.db"
+
+static unsigned backup_shard;
+
+/* Copies the files of node 2's replica to the disk of node 1. */
+static void take_backup(unsigned shard) {
+    struct disk *to = cluster_node(1)->host->disk;
+    const struct disk_names *names = &cluster_node(2)->host->disk->names;
+    char prefix[32];
+    snprintf(prefix, sizeof prefix, "/data/shard-%u.db", shard);
+    backup_shard = shard;
+    node_stop(cluster_node(2));
+    UNTIL(cluster_node(2)->state == NODE_DOWN);
+    for (size_t i = 0; i < names->n; i++) {
+        struct inode *from = names->items[i].inode, *copy;
+        char path[DISK_PATH_SIZE];
+        if (text_starts_with(names->items[i].path, prefix)) {
+            snprintf(path, sizeof path, BACKUP_PATH "%.200s",
+                     names->items[i].path + strlen(prefix));
+            EXPECT(disk_create(to, path, false, &copy) == 0);
+            EXPECT(from->size == 0 || disk_write(to, copy, inode_bytes(from), from->size, 0) > 0);
+        }
+    }
+    node_start(cluster_node(2));
+}
+
+static void stage_backup(void *data) {
+    const struct config *config = &((struct node *)data)->config;
+    const struct machine_options options = {.path = BACKUP_PATH,
+                                            .cluster = config->cluster,
+                                            .shard = backup_shard,
+                                            .filter_bytes = MIB,
+                                            .rows_bytes = MIB,
+                                            .level_max = release_level()};
+    struct machine *machine;
+    struct error error = {0};
+    if (machine_open(&machine, &options, &error) != ERROR_NONE ||
+        machine_close_to_file(machine, &error) != ERROR_NONE ||
+        machine_stage(&options, false, config->data_dir, &error) != ERROR_NONE) {
+        sim_fail("UNEXPECTED failure to stage: %s", error.message);
+    }
+}
+
+static void miss_split_and_lose_quorum(unsigned shard_to_back_up) {
+    start(3, 2);
+    loss_stall(NODE_1, 0);
+    split(1, 2);
+    take_backup(shard_to_back_up);
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+}
+
+/* The backup is of shard 0, which lists the split, or of the parent, which has applied it. */
+SCENARIO_SEEDS(a_recovery_finds_a_split_in_a_staged_copy, 2) {
+    miss_split_and_lose_quorum(scenario_seed() % 2);
+    run_in_node(cluster_node(1), stage_backup, cluster_node(1));
+    loss_recover(0);
+    EXPECT(slot_map_shards(slots_of(1)) == 3);
+    loss_check_counters();
+    loss_replace();
+}
+
+SCENARIO(a_recovery_ignores_a_split_that_an_earlier_one_has_abandoned) {
+    miss_split_and_lose_quorum(0);
+    loss_recover(0);
+    loss_replace();
+    loss_kill(NODES_2_3);
+    run_in_node(cluster_node(1), stage_backup, cluster_node(1));
+    loss_recover(0);
+    EXPECT(slot_map_shards(slots_of(1)) == 2);
+    loss_check_counters();
+}
+
+/* --- logs ------------------------------------------------------------------------------------- */
+
+static void write_padding(unsigned n) {
+    static const uint8_t value[128 << 10];
+    struct conn *conn = conn_open(2);
+    for (unsigned i = 0; i < n; i++) {
+        conn_send_value(conn, slice_make(value, sizeof value), "SET padding");
+        EXPECT_NEXT("OK", conn);
+    }
+}
+
+/* The log is many times larger than its cache, and than one read of the scan. */
+SCENARIO(a_recovery_finds_a_split_at_the_end_of_a_long_log) {
+    start(3, 1);
+    loss_stall(NODE_1, 1);
+    write_padding(100);
+    split(0, 1);
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+    EXPECT(has(loss_plan(1), "[shard, 1, source, parent"));
+    loss_recover(0);
+    loss_check_counters();
+}
+
+#define DAMAGED_VALUE "a-value-in-a-damaged-record"
+
+static void corrupt_log_record(struct node *node) {
+    const struct disk_names *names = &node->host->disk->names;
+    unsigned n_found = 0;
+    for (size_t i = 0; i < names->n; i++) {
+        struct inode *inode = names->items[i].inode;
+        const uint8_t *at = inode->size > 0 ? memmem(inode_bytes(inode), inode->size, DAMAGED_VALUE,
+                                                     strlen(DAMAGED_VALUE))
+                                            : NULL;
+        if (at != NULL) {
+            inode_corrupt(inode, (uint64_t)(at - inode_bytes(inode)), 1);
+            n_found++;
+        }
+    }
+    EXPECT(n_found == 1);
+}
+
+/* The record is damaged after the start, which would have found it. With seed 2, node 4 has an
+ * intact log that is just as long. */
+SCENARIO_SEEDS(a_recovery_uses_a_log_only_up_to_a_corrupt_record, 2) {
+    bool has_other_copy = scenario_seed() == 2;
+    start(has_other_copy ? 4 : 3, 1);
+    loss_stall(NODE_1, 1);
+    write_everywhere("SET key before");
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET other " DAMAGED_VALUE), "OK"));
+    write_everywhere("SET key after");
+    write_padding(16);
+    run_for_ms(200);
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+    corrupt_log_record(cluster_node(1));
+    const char *plan = loss_plan(1);
+    EXPECT(planned_number(plan, 0, "node") == (has_other_copy ? 4 : 1));
+    EXPECT((planned_number(plan, 0, "unused_log_index") == 0) == has_other_copy);
+    loss_recover(0);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        expect_value(i, "GET key", has_other_copy ? "after" : "before");
+    }
+}
+
+/* --- an older release ------------------------------------------------------------------------- */
+
+static void upgrade(unsigned id) {
+    while (cluster_node(id)->release < MACHINE_LEVEL_MAX) {
+        node_kill(cluster_node(id), false);
+        node_start(cluster_node(id));
+    }
+    UNTIL(loss_survivors_are_connected());
+}
+
+/* The simulated older release would find a split in its log, but the real one does not. */
+SCENARIO(a_recovery_refuses_the_unapplied_log_of_an_older_release) {
+    upgrades_set_level(MACHINE_LEVEL_8);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .upgrades = true});
+    EXPECT_ANSWER("OK", 2, "SET key 1");
+    run_for_ms(35000); /* The feature level is flushed. */
+    lead_from_node_2();
+    hold_entries(cluster_node(1), true);
+    run_for_ms(200);
+    node_kill(cluster_node(4), false);
+    EXPECT_ANSWER("OK", 2, "SET key 2");
+    loss_kill(NODES_2_3);
+    node_start(cluster_node(4));
+    upgrade(4);
+    EXPECT(has(loss_plan(4), "node 1 has the best copy of shard 0, but its older release"));
+    upgrade(1);
+    EXPECT(has(loss_plan(4), "source, replica, node, 1"));
+}
