@@ -149,6 +149,8 @@ void lsm_forget_removals(struct lsm *lsm);
 /* Fills in `file` without I/O if options.spares has the metadata of this SSTable. */
 bool lsm_take_metadata(const struct lsm *lsm, const char *path, uint64_t salt,
                        struct sstable *file);
+/* The same for the legacy file with this checksum, whose metadata is the checksums of its pages. */
+bool lsm_take_page_checksums(const struct lsm *lsm, uint64_t checksum, struct buffer *pages);
 
 /* ---- manifest_check.c ---- */
 

@@ -252,7 +252,7 @@ enum error_code lsm_verify_file(const char *path, struct bundle_part part, struc
         uint64_t n_values;
         return blob_file_check(path, part.salt, part.size, &n_values, error);
     }
-    return part.number == LEGACY_FILE ? legacy_table_check(path, &part.salt, error)
+    return part.number == LEGACY_FILE ? legacy_table_check(path, &part.salt, NULL, error)
                                       : sstable_check(path, part.salt, error);
 }
 

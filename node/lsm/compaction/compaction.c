@@ -340,7 +340,7 @@ static enum error_code verify_dropped_legacy_file(const struct compaction_step *
                                                   buffer_slice(&step->edit.until)) < 0)) {
             uint64_t checksum = file->sstable.meta.salt;
             char *path = lsm_file_path(step->lsm, FILE_SSTABLE, LEGACY_FILE);
-            enum error_code code = legacy_table_check(path, &checksum, error);
+            enum error_code code = legacy_table_check(path, &checksum, NULL, error);
             mem_free(path);
             return code;
         }

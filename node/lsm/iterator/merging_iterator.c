@@ -1,5 +1,6 @@
 #include "node/lsm/iterator/merging_iterator.h"
 
+#include "node/lsm/file/page_checksums.h"
 #include "node/lsm/row/key_prefix.h"
 
 struct merging_source {
@@ -98,6 +99,9 @@ static enum error_code open_part(const struct merging_iterator *merger,
                                               (struct sstable_budget){0}, error);
     mem_free(path);
     source->has_own = code == ERROR_NONE;
+    if (source->has_own && file->sstable.page_checksums.size > 0) {
+        page_checksums_enforce(&source->own.file, buffer_slice(&file->sstable.page_checksums));
+    }
     source->cursor.file = &source->own;
     return code;
 }

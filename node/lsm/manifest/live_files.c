@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/number.h"
+#include "node/lsm/file/page_checksums.h"
 #include "node/lsm/lsm_internal.h"
 #include "os/files.h"
 
@@ -45,15 +46,16 @@ void lsm_set_filter_budget(struct lsm *lsm, uint64_t bytes) {
 static enum error_code open_legacy(const struct lsm *lsm, const char *path, uint64_t checksum,
                                    struct sstable *file, struct error *error) {
     enum error_code code = legacy_table_open(file, path, error);
-    /* Clients wait while the child of a split opens, and its parent has checked the same file. */
-    if (code == ERROR_NONE && !lsm->options.defers_filters) {
-        code = legacy_table_check(path, &checksum, error);
+    if (code == ERROR_NONE && !lsm_take_page_checksums(lsm, checksum, &file->page_checksums)) {
+        code = legacy_table_check(path, &checksum, &file->page_checksums, error);
     }
-    file->meta.salt = checksum;
     if (code != ERROR_NONE) {
         sstable_close(file);
+        return code;
     }
-    return code;
+    file->meta.salt = checksum;
+    page_checksums_enforce(&file->file, buffer_slice(&file->page_checksums));
+    return ERROR_NONE;
 }
 
 enum error_code lsm_open_sstable(struct lsm *lsm, uint64_t number, uint64_t salt, bool is_oldest,

@@ -7,6 +7,8 @@
 struct lsm_metadata {
     struct sstable *files; /* sorted by salt, which identifies the contents of a file */
     unsigned n;
+    uint64_t legacy_checksum;   /* of the legacy file, or 0 if there is none */
+    struct buffer legacy_pages; /* the checksums of its pages */
 };
 
 static int compare_salts(const void *a, const void *b) {
@@ -21,9 +23,12 @@ struct lsm_metadata *lsm_copy_metadata(struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     file_metadata->files = mem_zalloc(version->n_parts + 1, sizeof *file_metadata->files);
     for (unsigned i = 0; i < version->n_parts; i++) {
+        const struct sstable *file = &version->parts[i].file->sstable;
         if (version->parts[i].file->number != LEGACY_FILE) {
-            file_metadata->files[file_metadata->n++] =
-                sstable_copy_metadata(&version->parts[i].file->sstable);
+            file_metadata->files[file_metadata->n++] = sstable_copy_metadata(file);
+        } else {
+            file_metadata->legacy_checksum = file->meta.salt;
+            buffer_assign(&file_metadata->legacy_pages, buffer_slice(&file->page_checksums));
         }
     }
     pthread_mutex_unlock(&lsm->lock);
@@ -38,6 +43,7 @@ void lsm_metadata_free(struct lsm_metadata *file_metadata) {
     for (unsigned i = 0; i < file_metadata->n; i++) {
         sstable_close(&file_metadata->files[i]);
     }
+    buffer_free(&file_metadata->legacy_pages);
     mem_free(file_metadata->files);
     mem_free(file_metadata);
 }
@@ -55,4 +61,13 @@ bool lsm_take_metadata(const struct lsm *lsm, const char *path, uint64_t salt,
         file->file.path = mem_strdup(path);
     }
     return found != NULL;
+}
+
+bool lsm_take_page_checksums(const struct lsm *lsm, uint64_t checksum, struct buffer *pages) {
+    const struct lsm_metadata *file_metadata = lsm->options.file_metadata;
+    if (file_metadata == NULL || checksum == 0 || file_metadata->legacy_checksum != checksum) {
+        return false;
+    }
+    buffer_assign(pages, buffer_slice(&file_metadata->legacy_pages));
+    return true;
 }

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "node/lsm/file/page_checksums.h"
 #include "os/files.h"
 
 enum { ROW_BYTES = 64 /* approximate minimum */ };
@@ -217,7 +218,8 @@ enum error_code legacy_table_next_expiring(struct sstable *file, struct internal
 
 /* ---- the checksum of the whole file ---- */
 
-enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct error *error) {
+enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct buffer *pages,
+                                   struct error *error) {
     enum { PIECE_BYTES = 128 << 10 };
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -225,11 +227,19 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     }
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     uint32_t crc = 0;
+    uint64_t size = 0;
     ssize_t n;
     while ((n = read(fd, piece, PIECE_BYTES)) > 0) {
         crc = crc32c(crc, piece, (size_t)n);
+        if (pages != NULL) {
+            page_checksums_add(pages, size, slice_make(piece, (size_t)n));
+        }
+        size += (uint64_t)n;
     }
     enum error_code code = n == 0 ? ERROR_NONE : files_read_error(path, errno, error);
+    if (pages != NULL) {
+        page_checksums_finish(pages, size);
+    }
     mem_free(piece);
     (void)close(fd);
     uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */

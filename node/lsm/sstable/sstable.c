@@ -160,13 +160,15 @@ enum error_code sstable_open(struct sstable *file, const char *path, uint64_t sa
 }
 
 uint64_t sstable_memory(const struct sstable *file) {
-    return file->filter.n_words * sizeof(uint64_t) + block_index_memory(&file->index);
+    return file->filter.n_words * sizeof(uint64_t) + block_index_memory(&file->index) +
+           file->page_checksums.size;
 }
 
 void sstable_close(struct sstable *file) {
     block_index_close(&file->index);
     cached_file_close(&file->cached);
     database_close(&file->file);
+    buffer_free(&file->page_checksums);
     bloom_free(&file->filter);
     sstable_meta_free(&file->meta);
     *file = (struct sstable){0};

@@ -67,8 +67,9 @@ struct sstable {
     sqlite3_stmt *get_block;
     uint64_t next_block; /* the block that `get_block` returns next; 0 if it is reset */
     sqlite3_stmt *get_expiry_page;
-    sqlite3_stmt *next_epoch; /* only for a legacy table */
-    bool is_legacy;           /* see legacy_table.c */
+    sqlite3_stmt *next_epoch;     /* only for a legacy table */
+    bool is_legacy;               /* see legacy_table.c */
+    struct buffer page_checksums; /* only for a legacy table; see file/page_checksums.h */
     struct sstable_meta meta;
     struct bloom_filter filter; /* matches every key if it is not loaded */
     uint64_t filter_size;       /* the stored size */
@@ -97,7 +98,7 @@ enum error_code sstable_load_filter(struct sstable *file, struct sstable_budget 
 void sstable_close(struct sstable *file);
 /* Verifies a whole file, which need not be open. ERROR_CORRUPT names the corrupt part. */
 enum error_code sstable_check(const char *path, uint64_t salt, struct error *error);
-/* Returns the memory that the filter and index use. */
+/* Returns the memory that the filter, the index and the page checksums use. */
 uint64_t sstable_memory(const struct sstable *file);
 
 /* One page of the expiry list, which is sorted by time and block. The last may have fewer entries.
@@ -146,8 +147,10 @@ void sstable_cursor_free(struct sstable_cursor *cursor);
 enum error_code legacy_table_open(struct sstable *file, const char *path, struct error *error);
 /* A legacy file has no block checksums. Until compaction has replaced it, the manifest stores a
  * checksum of the whole file in place of the salt. This function reads the file and compares it
- * with *checksum, or sets *checksum if that is 0. Earlier releases ignore the field and write 0. */
-enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct error *error);
+ * with *checksum, or sets *checksum if that is 0. Earlier releases ignore the field and write 0.
+ * Unless `pages` is NULL, it receives the checksums of the pages (file/page_checksums.h). */
+enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct buffer *pages,
+                                   struct error *error);
 
 /* These implement sstable_seek(), sstable_next() and sstable_previous(). */
 enum error_code legacy_table_seek(struct sstable_cursor *cursor, struct slice key,

@@ -71,7 +71,7 @@ static bool has_checksum(const char *database) {
     return shard->durable.level >= CHECKSUM_LEVEL && !shard->is_replacing;
 }
 
-/* Legacy files, whose number is 0, have a documented gap in their checksums. */
+/* Legacy files, whose number is 0, get their checksums only when a node adopts them. */
 static bool is_target(const struct disk_name *name) {
     return name->inode->size > 0 &&
            (fnmatch("/data/shard-*.db-*-[1-9]*", name->path, 0) == 0 ||

@@ -114,6 +114,51 @@ TEST_WITH(in_a_legacy_file_before_compaction, setup_shard, teardown) {
     flip_in_files("-rows-0");
 }
 
+static struct {
+    const struct image *image;
+    size_t at;
+    uint8_t bit;
+    bool compacts;
+} late_flip;
+
+static void flip_and_ask_everything(void) {
+    const uint8_t byte = late_flip.image->bytes.data[late_flip.at] ^ late_flip.bit;
+    FILE *file = fopen(late_flip.image->path, "r+b");
+    assert_int_equal(fseek(file, (long)late_flip.at, SEEK_SET), 0);
+    assert_int_equal(fputc(byte, file), byte);
+    assert_int_equal(fclose(file), 0);
+    for (bool did_work = late_flip.compacts; did_work;) {
+        if (!succeeds(machine_compact(f.machine, true, &did_work, &f.error))) {
+            break;
+        }
+        assert_int_equal(machine_save_manifest(f.machine, NULL), ERROR_NONE);
+    }
+    ask_everything();
+}
+
+/* The checksum of the whole file is compared only when it is opened and when it is dropped. */
+TEST_WITH(in_a_legacy_file_that_is_already_open, setup_shard, teardown) {
+    struct prng prng;
+    unsigned n_reported = 0;
+    prng_seed(&prng, tests_seed());
+    make_old_form(&f);
+    fixture_open(&f);
+    close_and_save_images();
+    assert_false(reports(ask_everything, FIXTURE_FILTER_BYTES));
+    for (unsigned i = 0; i < n_images; i++) {
+        late_flip.image = strstr(images[i].path, "-rows-0") != NULL ? &images[i] : late_flip.image;
+    }
+    for (unsigned i = 0; i < setting("FLIPS", 100); i++) {
+        late_flip.at = choose_offset(&prng, buffer_slice(&late_flip.image->bytes));
+        late_flip.bit = (uint8_t)(1U << prng_below(&prng, 8));
+        late_flip.compacts = i % 4 == 0;
+        snprintf(flipped, sizeof flipped, "offset %zu, mask %u", late_flip.at, late_flip.bit);
+        n_reported += reports(flip_and_ask_everything, FIXTURE_FILTER_BYTES);
+    }
+    assert_true(n_reported > 0);
+    free_images();
+}
+
 TEST_WITH(in_a_legacy_file_that_only_holds_values, setup_shard, teardown) {
     leave_only_values_in_a_legacy_file();
     flip_in_files("-values-0");

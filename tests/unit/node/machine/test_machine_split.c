@@ -6,6 +6,7 @@
 #include "os/files.h"
 #include "tests/unit/node/machine/list_fixture.h"
 #include "tests/unit/node/machine/once_fixture.h"
+#include "tests/unit/node/machine/shard_files.h"
 
 enum { FOUNDED = 4, PARENT = 3, CHILD = 4, KEYS = 300 };
 
@@ -216,6 +217,15 @@ TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, tear
     fixture_crash(&f);
     make_child();
     assert_int_equal(open_child_with(file_metadata), 0);
+}
+
+TEST_WITH(the_child_takes_the_page_checksums_of_a_legacy_file, setup_parent, teardown_both) {
+    make_old_form(&f);
+    fixture_open(&f);
+    make_child();
+    assert_true(files_exists(f.path, "-rows-0"));
+    (void)open_child_with(machine_copy_metadata(f.machine));
+    assert_true(files_exists(child.path, "-rows-0"));
 }
 
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
