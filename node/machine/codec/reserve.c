@@ -2,7 +2,12 @@
 
 #include "node/machine/codec/state.h"
 
-enum { EVENT_BYTES_MAX = 256 };
+enum { EVENT_BYTES_MAX = 256, REGISTRATION_BYTES_MAX = 1024 };
+
+bool reserve_is_lease(const struct command *command) {
+    return command->kind == COMMAND_SET && command->expiry_mode != COMMAND_EXPIRY_NONE &&
+           command->args.size <= REGISTRATION_BYTES_MAX;
+}
 
 int64_t reserve_script_growth(const struct command *replay) {
     struct reader args = reader_make(replay->args);
@@ -72,27 +77,47 @@ static unsigned role_at_level_5(enum command_kind kind) {
     return kind == COMMAND_XADD ? LOGS_EVENT : kind == COMMAND_HSET ? 0 : ADDS_DATA;
 }
 
+/* A check for stalled jobs takes a lease and notes the running jobs in a set. The next check takes
+ * back those that no worker has claimed meanwhile. */
+static bool marks_jobs(const struct command *replay) {
+    bool has_lease = false, has_marks = false;
+    for (struct reader writes = writes_of(replay); writes.rest.size > 0;) {
+        const struct command write = command_view(command_next_arg(&writes));
+        if (reserve_is_lease(&write)) {
+            has_lease = true;
+        } else if (write.kind == COMMAND_SADD) {
+            has_marks = true;
+        } else if (role_of(write.kind) != 0) {
+            return false;
+        }
+    }
+    return has_lease && has_marks;
+}
+
 uint64_t reserve_of_script(const struct command *replay, unsigned level) {
-    return level >= MACHINE_LEVEL_6 ? (uint64_t)step_of(replay, role_of) * RESERVE_STEP_BYTES
-                                    : reserves_at_level_5[step_of(replay, role_at_level_5)];
+    if (level < MACHINE_LEVEL_6) {
+        return reserves_at_level_5[step_of(replay, role_at_level_5)];
+    }
+    enum step step = step_of(replay, role_of);
+    /* A cache with tags makes the same writes, so they leave half of the step for taking jobs. */
+    if (step == STEP_NONE && level >= MACHINE_LEVEL_8 && marks_jobs(replay)) {
+        return RESERVE_STEP_BYTES / 2;
+    }
+    return (uint64_t)step * RESERVE_STEP_BYTES;
 }
 
 /* ---- workers without scripts ---- */
 
 static enum worker_write classify_write(const struct command *command) {
-    enum { REGISTRATION_BYTES_MAX = 1024 };
     if ((command_all_traits(command) & TRAIT_GROWS) == 0) {
         return WORKER_REGISTERS;
     }
     if (command->kind == COMMAND_HSET || command->kind == COMMAND_ZADD) {
         return WORKER_RECORDS_JOB;
     }
-    bool is_lock = command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_NX) != 0 &&
-                   command->expiry_mode != COMMAND_EXPIRY_NONE;
-    return (is_lock || command->kind == COMMAND_SADD) &&
-                   command->args.size <= REGISTRATION_BYTES_MAX
-               ? WORKER_REGISTERS
-               : WORKER_UNRELATED;
+    bool is_lock = reserve_is_lease(command) && (command->flags & COMMAND_FLAG_NX) != 0;
+    bool is_member = command->kind == COMMAND_SADD && command->args.size <= REGISTRATION_BYTES_MAX;
+    return is_lock || is_member ? WORKER_REGISTERS : WORKER_UNRELATED;
 }
 
 enum worker_write reserve_worker_write(const struct command *command) {

@@ -12,6 +12,9 @@ int64_t reserve_script_growth(const struct command *replay);
 /* Returns the reserve that the whole script may use, or 0. */
 uint64_t reserve_of_script(const struct command *replay, unsigned level);
 
+/* Whether the write sets a short string that expires, as a worker does to take or renew a lock. */
+bool reserve_is_lease(const struct command *command);
+
 /* The writes without which a worker that uses blocking pops cannot start, or loses its job. In a
  * project with `redeliver`, they may exceed the quota and run on a nearly full disk. */
 enum worker_write {

@@ -13,6 +13,7 @@
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/exec/request_check.h"
 #include "node/machine/keyspace/expiry.h"
+#include "node/machine/keyspace/quota.h"
 
 static const operation_handler handlers[UINT8_MAX + 1] = {
 #define WRITE(name, number, traits, flags, args, function, ...) [number] = function,
@@ -113,14 +114,33 @@ static void run_in_cache(struct operation *op) {
     eviction_after_write(context, op->command, before_bytes);
 }
 
+static inline void run_in_project(struct operation *op, const struct project *owner) {
+    if (owner != NULL && owner->evictor != NULL) {
+        run_in_cache(op);
+    } else {
+        operation_execute(op);
+    }
+}
+
+/* The write may delete the project, so this looks it up again. */
+__attribute__((cold)) static void run_above_quota(struct operation *op) {
+    struct catalog *catalog = op->context->catalog;
+    uint64_t before_bytes = project_retained_bytes(operation_owner(op));
+    run_in_project(op, operation_owner(op));
+    struct project *owner = projects_find(&catalog->projects, project_owner(op->command->project));
+    if (owner != NULL) {
+        quota_lower_base(catalog, owner, before_bytes);
+    }
+}
+
 static inline void run_write(struct operation_context *context, const struct command *command,
                              struct result *result) {
     struct operation op = operation_make(context, command, result);
     const struct project *owner = operation_owner(&op);
-    if (owner != NULL && owner->evictor != NULL) {
-        run_in_cache(&op);
+    if (owner != NULL && owner->settings.size > 0 && quota_has_base(owner)) {
+        run_above_quota(&op);
     } else {
-        operation_execute(&op);
+        run_in_project(&op, owner);
     }
 }
 

@@ -6,6 +6,7 @@
 #include "node/machine/exec/once/once_store.h"
 #include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
+#include "node/machine/keyspace/quota.h"
 
 /* Reads a token for this project from the arguments, or refuses the command. */
 static bool next_token(struct operation *op, struct slice project, struct token *token) {
@@ -104,7 +105,7 @@ void apply_clear_all(struct operation *op) {
 
 void apply_project_set_quota(struct operation *op) {
     if (access_require_project(op->project, op->command, op->result)) {
-        catalog_set_quota(op->context->catalog, op->project, next_number(op));
+        quota_change(op->context->catalog, op->project, next_number(op));
     }
 }
 

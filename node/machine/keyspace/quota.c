@@ -30,6 +30,60 @@ static bool refuse_quota(struct operation *op, uint64_t wanted, uint64_t quota) 
     return OP_REFUSE(op, REFUSAL_QUOTA, .name = slice_of(label.text), .numbers = {wanted, quota});
 }
 
+/* ---- the base ---- */
+
+static inline uint64_t smaller(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+bool quota_has_base(const struct project *owner) {
+    return settings_value(owner, PROJECT_SETTING_RESERVE_BASE) != SETTING_UNSET;
+}
+
+static uint64_t stored_base(const struct project *owner) {
+    int64_t base = settings_value(owner, PROJECT_SETTING_RESERVE_BASE);
+    return base != SETTING_UNSET ? (uint64_t)base : owner->quota;
+}
+
+/* Keys that can be evicted do not count, because eviction deals with a lower quota. */
+static uint64_t base_of(const struct project *owner) {
+    uint64_t base = smaller(stored_base(owner), project_retained_bytes(owner));
+    return base > owner->quota ? base : owner->quota;
+}
+
+static void store_base(struct catalog *catalog, struct project *owner, uint64_t base) {
+    const struct project_setting *setting = &project_settings[PROJECT_SETTING_RESERVE_BASE];
+    if (base > owner->quota || quota_has_base(owner)) {
+        struct buffer change = {0};
+        setting_add_change(setting, &change, 0,
+                           base > owner->quota ? (int64_t)smaller(base, (uint64_t)setting->max)
+                                               : SETTING_UNSET);
+        (void)settings_change(catalog, owner, buffer_slice(&change));
+        buffer_free(&change);
+    }
+}
+
+/* The new base does not include what the project has taken from its reserves. Otherwise a platform
+ * that sets the same quota periodically would let the project grow without limit. */
+void quota_change(struct catalog *catalog, struct project *owner, uint64_t quota) {
+    uint64_t base = smaller(stored_base(owner), project_retained_bytes(owner));
+    catalog_set_quota(catalog, owner, quota);
+    if (catalog->state.level >= MACHINE_LEVEL_8 && owner->kind == PROJECT_OF_USER) {
+        store_base(catalog, owner, base);
+    }
+}
+
+/* A write that changed no usage may have been refused, and must then have no effect. The stored
+ * base falls in steps, because gateways fetch the settings again after each change. */
+void quota_lower_base(struct catalog *catalog, struct project *owner, uint64_t before_bytes) {
+    uint64_t after_bytes = project_retained_bytes(owner);
+    uint64_t lowest = smaller(before_bytes, after_bytes);
+    if (after_bytes != before_bytes &&
+        (lowest <= owner->quota || lowest + RESERVE_STEP_BYTES <= stored_base(owner))) {
+        store_base(catalog, owner, lowest);
+    }
+}
+
 /* ---- the allowance ---- */
 
 static inline uint64_t allowance_of(const struct project *owner) {
@@ -62,7 +116,7 @@ static inline bool fits_allowance(const struct operation *op, const struct proje
         return true;
     }
     return key_bytes_after(owner, growth) + receipt_rows_project_charges(op->context, owner) <=
-           owner->quota + allowance_of(owner);
+           base_of(owner) + allowance_of(owner);
 }
 
 /* A project can be beyond its allowance because its quota was lowered, or because a crashed process
@@ -156,7 +210,7 @@ bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
 /* An exhausted project has usually used its overdraft, and its queues must still drain. */
 static bool fits_above_overdraft(const struct operation *op, uint64_t bytes, uint64_t reserve) {
     const struct project *owner = op->project->owner;
-    uint64_t limit = owner->quota + reserve;
+    uint64_t limit = base_of(owner) + reserve;
     return project_retained_bytes(owner) + bytes <= limit &&
            (!project_has_policy(op->project) ||
             project_total_bytes(owner) + bytes <= limit + 2 * project_overdraft_bytes(owner));

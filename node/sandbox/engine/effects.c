@@ -1,5 +1,6 @@
 #include "node/sandbox/engine/effects.h"
 
+#include "node/machine/codec/reserve.h"
 #include "node/scripts/messages.h"
 
 enum {
@@ -31,6 +32,7 @@ static void clear_writes(struct effects *effects) {
     effects->n_messages = 0;
     effects->renames = false;
     effects->may_grow = false;
+    effects->sets_lease = false;
     effects->needs_space = false;
 }
 
@@ -52,7 +54,11 @@ void effects_add(struct effects *effects, struct command command) {
     command.project = effects->project;
     command.token = effects->token;
     effects->renames = effects->renames || command.kind == COMMAND_RENAME;
-    effects->may_grow = effects->may_grow || command_has_trait(command.kind, TRAIT_GROWS);
+    if (reserve_is_lease(&command)) {
+        effects->sets_lease = true;
+    } else if (command_has_trait(command.kind, TRAIT_GROWS)) {
+        effects->may_grow = true;
+    }
     if (command_has_trait(command.kind, TRAIT_PUBLISHES)) {
         command_put_nested(&effects->messages, &command);
         effects->n_messages++;
@@ -136,6 +142,13 @@ static uint32_t put_replay(struct effects *effects, const struct working_set *se
     return n + effects->n_writes;
 }
 
+/* An overwrite takes space until a compaction has removed the old value, so a script has to free
+ * something in return. The renewal of a lease is exempt, because it writes no more than EXPIRE. */
+static bool needs_disk_space(const struct effects *effects, const struct working_set *set) {
+    return effects->needs_space || (effects->may_grow && mirror_growth(set->mirror) >= 0) ||
+           (effects->sets_lease && mirror_growth(set->mirror) > 0);
+}
+
 void effects_end_script(struct effects *effects, struct working_set *set,
                         const struct result *result, bool is_nested) {
     struct buffer *out = &effects->frame;
@@ -146,8 +159,7 @@ void effects_end_script(struct effects *effects, struct working_set *set,
     const struct command command = {.kind = is_replay ? COMMAND_SCRIPT_REPLAY : COMMAND_SCRIPT,
                                     .project = effects->project,
                                     .token = effects->token};
-    buffer_put_u8(out,
-                  effects->needs_space || (effects->may_grow && mirror_growth(set->mirror) >= 0));
+    buffer_put_u8(out, needs_disk_space(effects, set));
     size_t start = begin_sized(out);
     command_encode(out, &command, NULL, 0);
     size_t count_at = out->size - sizeof(uint32_t);

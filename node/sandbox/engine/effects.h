@@ -19,7 +19,8 @@ struct effects {
     struct buffer messages; /* u32+ each */
     uint32_t n_messages;
     bool renames;
-    bool may_grow;    /* A write has TRAIT_GROWS. */
+    bool may_grow;    /* A write other than a lease has TRAIT_GROWS. */
+    bool sets_lease;  /* see reserve_is_lease() */
     bool needs_space; /* whatever the writes free */
 };
 

@@ -6,10 +6,12 @@ import random
 import signal
 
 from harness.case import ClusterTest, asan, quick
+from harness.fixtures.blocking import project_info
 from harness.resp import ReplyError, info_of
 from harness.sandboxes import children, limit_script_time, sandboxes, times_waited
 from harness.wait import wait_for
 
+MIB = 1 << 20
 CALL = "return redis.call(unpack(ARGV))"
 INCREMENT = "return redis.call('INCR', 'n')"
 
@@ -205,6 +207,63 @@ class ScriptDataTest(ClusterTest):
         script = "redis.call(unpack(ARGV)) return redis.call('HSET', 'taken', ARGV[1], 'a lock')"
         for take in ("LPOP l", "RPOP l", "LTRIM l 1 -1", "SREM s a", "SPOP s", "ZMPOP 1 z MIN"):
             self.assertEqual(self.eval(script, *take.split()), 1)
+
+    def grow_until_refused(self, script):
+        """Runs a script that stores 900 bytes under a new name. Returns the final usage."""
+        with self.assertRaisesRegex(ReplyError, "^QUOTA"):
+            for _ in range(200):
+                self.eval(script, os.urandom(8).hex(), "x" * 900)
+        return project_info(self.node)["used_bytes"]
+
+    def test_a_lowered_quota_leaves_a_reserve_that_only_falls(self):
+        step, quota = 64 << 10, 100_000
+        take = "redis.call('SET', ARGV[1], ARGV[2]) return redis.call('LPOP', 'l')"
+        self.call("RPUSH", "l", *"j" * 2000)
+        self.call("MSET", "a", bytes(MIB), "b", bytes(MIB), "c", bytes(MIB))
+        self.call("PROJECT", "SET-QUOTA", "default", quota)
+
+        def assert_grows_by_one_step():
+            base = max(project_info(self.node)["used_bytes"], quota)
+            used = self.grow_until_refused(take)
+            self.assertIn(used, range(base + step - 1000, base + step + 1))
+            return used
+
+        used = assert_grows_by_one_step()
+        for repeated in quota, quota - 1, quota:
+            self.call("PROJECT", "SET-QUOTA", "default", repeated)
+            self.assertEqual(self.grow_until_refused(take), used)
+        self.assertEqual(self.client.pipeline([("SET", "k", "v")])[0].code, "QUOTA")
+        self.call("DEL", "a")
+        assert_grows_by_one_step()
+        self.call("PEXPIRE", "b", 1)
+        wait_for(lambda: project_info(self.node)["used_bytes"] < 2 * MIB, "the purge")
+        assert_grows_by_one_step()
+        self.call("FLUSHDB")
+        self.call("RPUSH", "l", *"j" * 2000)
+        self.call("SET", "a", bytes(70_000))
+        assert_grows_by_one_step()
+
+    def test_consumers_drain_a_project_that_is_beyond_its_allowance(self):
+        self.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+        self.call("XADD", "s", 1, "f", "v")
+        self.call("RPUSH", "l", "job")
+        self.call("CONFIG", "SET", "redeliver", "yes")
+        self.client.pipeline([("SETRANGE", key, 10 * MIB, "x") for key in "ab"])
+        self.call("PROJECT", "SET-QUOTA", "default", 1000)
+        self.assertTrue(self.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"))
+        self.assertEqual(self.call("LMOVE", "l", "active", "LEFT", "LEFT"), b"job")
+        self.assertEqual(self.call("SADD", "workers", "w"), 1)
+
+    @quick
+    def test_scripts_that_mark_jobs_leave_room_for_taking_them(self):
+        self.call("RPUSH", "l", "job", bytes(1000))
+        quota = project_info(self.node)["used_bytes"]
+        self.call("PROJECT", "SET-QUOTA", "default", quota)
+        lease = "redis.call('SET', ARGV[1], ARGV[2], 'EX', 600) "
+        self.assertEqual(self.grow_until_refused(lease), quota)
+        used = self.grow_until_refused(lease + "redis.call('SADD', 'marks', ARGV[1])")
+        self.assertIn(used - quota, range(31 << 10, (32 << 10) + 1))
+        self.assertEqual(self.eval(lease + "return redis.call('LPOP', 'l')", "k", "x" * 900), b"job")
 
     @quick
     @asan

@@ -1,6 +1,6 @@
 /* Pairs of clients run a job queue in a project that is at its quota, with and without scripts. One
  * project relies on the reserves of node/machine/codec/reserve.h, and the other evicts keys. Their
- * usage must stay within the highest reserve. */
+ * usage must stay within the highest reserve, however often the quota is lowered and raised. */
 #include <stdio.h>
 
 #include "node/machine/codec/reserve.h"
@@ -63,6 +63,10 @@ static void queue_act(struct worker *worker) {
     } else if (!pressure_is_on() || kernel_random(8) == 0) {
         client->stage = QUEUE_CHECK;
         worker_send(worker, "PROJECT INFO");
+    } else if (kernel_random(16) == 0) {
+        client->stage = QUEUE_WORK;
+        worker_send(worker, "PROJECT SET-QUOTA %s %d", worker->project,
+                    kernel_random(2) == 0 ? QUOTA : QUOTA / 2);
     } else {
         client->stage = QUEUE_WORK;
         send_step(worker);

@@ -253,6 +253,23 @@ RECEIPT_TEST(the_largest_element_fills_one_gateways_limit_and_returns_above_the_
     run((struct command){.kind = COMMAND_CLEAR}, NULL, 0);
 }
 
+static const struct result *move_job_after_quota_cut(void) {
+    RUN(PROJECT_SET_QUOTA, 0, SLICE_U64(GIB));
+    RUN(PROJECT_SET_QUOTA, 0, SLICE_U64(1));
+    fixture_reopen(&f);
+    return RUN(LMOVE, 0, Q, slice_of("active"));
+}
+
+RECEIPT_TEST(a_lowered_quota_keeps_the_reserve_only_from_level_8_on) {
+    RUN(SET, 0, slice_of("k"), slice_make(zeros, MIB));
+    push_three();
+    assert_int_equal(move_job_after_quota_cut()->code, ERROR_QUOTA);
+    at(now_ms);
+    add_level(MACHINE_LEVEL_8);
+    apply_only();
+    assert_int_equal(move_job_after_quota_cut()->kind, RESULT_BULK);
+}
+
 /* Moves up to 24 jobs of almost 1 MiB into receipts, and returns their number. */
 static unsigned fill_receipts(void) {
     RUN(SET, 0, slice_of("k"), Q);
