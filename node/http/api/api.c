@@ -6,6 +6,7 @@
 
 #include "node/http/api/login_cache.h"
 #include "node/http/api/rest_codec.h"
+#include "node/sessions/auth/token_locator.h"
 #include "os/clock.h"
 #include "protocol/health/reason.h"
 
@@ -156,7 +157,14 @@ bool api_fail_link(struct exchange *exchange) {
         return api_fail(exchange, 503, "BUSY",
                         "this node is stopping or has reached max_connections; no command was run");
     }
-    return api_fail(exchange, 503, exchange->is_rest ? "UNCERTAIN" : "BUSY", API_INTERRUPTED);
+    /* BUSY promises that nothing has changed. Only a REST command can write with these methods. */
+    const struct http_request *request = exchange->request;
+    if (!exchange->is_rest &&
+        (http_request_is(request, "GET") || http_request_is(request, "HEAD"))) {
+        return api_fail(exchange, 503, "BUSY",
+                        "the request was interrupted, for example because this node is stopping");
+    }
+    return api_fail(exchange, 503, "UNCERTAIN", API_INTERRUPTED);
 }
 
 /* --- authentication --------------------------------------------------------------------------- */
@@ -247,8 +255,27 @@ static bool parse_authorization(struct exchange *exchange) {
 
 /* --- commands --------------------------------------------------------------------------------- */
 
+/* The session times out a command that makes no progress, so the request needs no deadline while
+ * its client is waiting. A client that has closed its side may still read, and gets a limited time.
+ */
+bool api_await_reply(struct exchange *exchange, struct slice *reply) {
+    enum { CLIENT_CHECK_MS = 60000 };
+    const struct http_socket *socket = &exchange->connection->socket;
+    for (;;) {
+        uint64_t due_ms = clock_coarse_ms() + CLIENT_CHECK_MS;
+        if (link_receive(&exchange->link, CLIENT_CHECK_MS, reply)) {
+            return true;
+        }
+        bool is_canceled = clock_coarse_ms() < due_ms;
+        if (exchange->link.state != TUNNEL_OPEN || is_canceled || socket->is_broken ||
+            socket->has_ended) {
+            return false;
+        }
+    }
+}
+
 bool api_receive(struct exchange *exchange, struct slice *reply) {
-    if (!link_receive(&exchange->link, LINK_WAIT_MS, reply)) {
+    if (!api_await_reply(exchange, reply)) {
         return api_fail_link(exchange);
     }
     if (reply->data[0] == '-') {
@@ -309,17 +336,36 @@ static struct login_attempt describe_login(const struct exchange *exchange) {
                                   .now_ms = clock_coarse_ms()};
 }
 
+/* The last field of CLIENT INFO is the project, in which spaces are percent-encoded. */
+static void parse_project(struct slice line, struct buffer *project) {
+    static const char field[] = " user=";
+    const uint8_t *at = memrchr(line.data, ' ', line.size);
+    ASSERT(at != NULL);
+    struct slice rest = slice_make(at, line.size - (size_t)(at - line.data));
+    ASSERT(slice_has_prefix(rest, field));
+    rest = slice_make(at + sizeof field - 1, rest.size - (sizeof field - 1));
+    (void)http_percent_decode(slice_cut(&rest, '\n'), false, project);
+}
+
 static bool authenticate(struct exchange *exchange, const struct login_attempt *attempt) {
-    const struct slice argv[] = {slice_of("AUTH"), attempt->user, attempt->secret};
+    const struct slice argv[] = {
+        slice_of("AUTH"), attempt->omits_user ? attempt->secret : attempt->user, attempt->secret};
     struct slice reply;
-    if (!api_call(exchange, 3, argv, &reply)) {
+    if (!api_call(exchange, attempt->omits_user ? 2 : 3, argv, &reply)) {
         return false;
     }
     link_send_strings(&exchange->link, "CLIENT", "INFO");
     if (!api_receive(exchange, &reply)) {
         return false;
     }
-    parse_identity(exchange, reply_next(&reply).text, attempt->user, attempt->secret);
+    struct slice line = reply_next(&reply).text;
+    struct buffer project = {0};
+    if (attempt->omits_user) {
+        parse_project(line, &project);
+    }
+    parse_identity(exchange, line, attempt->omits_user ? buffer_slice(&project) : attempt->user,
+                   attempt->secret);
+    buffer_free(&project);
     login_cache_add(exchange->http->logins, attempt, &exchange->pass.who);
     return true;
 }
@@ -338,6 +384,40 @@ bool api_connect(struct exchange *exchange) {
         http_open_link(exchange) && (exchange->is_login_cached || authenticate(exchange, &attempt));
     http_memory_follow_login(exchange);
     return is_connected;
+}
+
+/* The request must count against some project's share while it waits for the shard. The locator
+ * stands in for the name, behind a byte that no name contains. */
+static bool ask_for_owner(struct exchange *exchange, const struct login_attempt *attempt,
+                          const struct token_locator *locator) {
+    uint8_t name[1 + 2 * sizeof(uint32_t)] = {0};
+    bytes_put_u32(name + 1, locator->slot);
+    bytes_put_u32(name + 1 + sizeof(uint32_t), locator->name_hash);
+    bool is_valid = http_charge_to_project(exchange, slice_make(name, sizeof name)) &&
+                    http_open_link(exchange) && authenticate(exchange, attempt);
+    http_close_link(exchange);
+    return is_valid;
+}
+
+/* This only finds the name. The request then signs in like one that has sent the name itself. */
+bool api_complete_login(struct exchange *exchange, const struct token_locator *locator) {
+    struct identity *who = &exchange->pass.who;
+    struct login_attempt attempt = describe_login(exchange);
+    attempt.omits_user = true;
+    *who = (struct identity){.role = ROLE_NONE};
+    if (!login_cache_find(exchange->http->logins, &attempt, who) &&
+        !ask_for_owner(exchange, &attempt, locator)) {
+        return false;
+    }
+    struct buffer login = {0};
+    buffer_append(&login, who->project, who->project_size);
+    buffer_put_u8(&login, ':');
+    buffer_append_slice(&login, attempt.secret);
+    buffer_wipe(&exchange->login);
+    exchange->login = login;
+    exchange->user_size = who->project_size;
+    *who = (struct identity){.role = ROLE_NONE};
+    return true;
 }
 
 bool api_check_login_early(struct exchange *exchange) {

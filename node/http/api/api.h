@@ -15,9 +15,8 @@ enum { API_SMALL_BODY = 64 * 1024, API_NAME_SHOWN = 64 };
 
 #define API_HEADERS "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
 #define API_INTERRUPTED                                                                            \
-    "the request was interrupted, for example because this node is stopping or a command took "    \
-    "more than a minute; "                                                                         \
-    "the change may or may not have been applied"
+    "the request was interrupted, for example because this node is stopping; the change may or "   \
+    "may not have been applied"
 
 /* --- routes --- */
 
@@ -165,7 +164,7 @@ bool api_fail(struct exchange *exchange, unsigned status, const char *code, cons
     __attribute__((format(printf, 4, 5)));
 /* Like api_fail(), for a RESP error such as "NOPERM ...". */
 bool api_fail_reply(struct exchange *exchange, struct slice text);
-/* Like api_fail(), after link_receive() has failed. */
+/* Like api_fail(), after api_await_reply() has failed. */
 bool api_fail_link(struct exchange *exchange);
 /* Appends a RESP error as the member `error`, for responses with several outcomes. */
 void api_put_error(struct buffer *out, struct slice text);
@@ -180,6 +179,14 @@ void api_session_signing_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
 
 /* Returns true if the request's session has expired or signed out, which also ends its streams. */
 bool api_session_has_ended(const struct exchange *exchange);
+
+/* Returns the next reply, which may be an error, as link_receive() does. Writes no response. */
+bool api_await_reply(struct exchange *exchange, struct slice *reply);
+
+/* Puts the name of the token's project into the login, which so far has only a token with this
+ * locator. Call it before the request is charged to a project. */
+struct token_locator;
+bool api_complete_login(struct exchange *exchange, const struct token_locator *locator);
 
 /* Opens the command session and applies the parameters `project` and `db`. */
 bool api_open_project(struct exchange *exchange);

@@ -170,8 +170,8 @@ static bool run_atomic(struct exchange *exchange, const struct atomic_arguments 
     }
     link_send(&exchange->link, arguments->n, argv);
     mem_free(argv);
-    if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
-        return api_fail(exchange, 503, "UNCERTAIN", API_INTERRUPTED);
+    if (!api_await_reply(exchange, &reply)) {
+        return api_fail_link(exchange);
     }
     if (reply.data[0] == '-') {
         return refuse(exchange, reply_next(&reply).text, arguments->n_checks);

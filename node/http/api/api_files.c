@@ -320,7 +320,7 @@ static bool read_space(struct import *import, struct project_space *space) {
     struct slice reply;
     *space = (struct project_space){.quota_bytes = UINT64_MAX};
     link_send_strings(&import->exchange->link, "PROJECT", "INFO");
-    if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply)) {
+    if (!api_await_reply(import->exchange, &reply)) {
         return api_fail_link(import->exchange);
     }
     if (reply.data[0] == '-') {
@@ -396,7 +396,7 @@ static bool choose_stage(struct import *import) {
                api_fail(exchange, 400, "ERR", "ignore_quota requires strategy=replace");
     }
     link_send_strings(&exchange->link, "STAGE", overdraws ? "OVERDRAW" : "ABORT", STAGE_PROBE_ID);
-    if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+    if (!api_await_reply(exchange, &reply)) {
         return api_fail_link(exchange);
     }
     struct reply result = reply_next(&reply);

@@ -198,8 +198,7 @@ static bool respond_with_version(struct exchange *exchange, const struct key_cha
     struct slice reply;
     int64_t version = 0;
     /* The write has succeeded, so a failed read only leaves the version unknown. */
-    if (change->value.size <= KEYS_INLINE_VALUE_MAX &&
-        link_receive(&exchange->link, LINK_WAIT_MS, &reply) &&
+    if (change->value.size <= KEYS_INLINE_VALUE_MAX && api_await_reply(exchange, &reply) &&
         reply_next(&reply).kind == REPLY_ARRAY && !slice_has_prefix(reply, "$-1") &&
         slice_equal(reply_next(&reply).text, change->value)) {
         version = reply_next(&reply).integer;

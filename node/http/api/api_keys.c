@@ -225,7 +225,7 @@ static bool read_sizes(struct key_reader *reading, struct slice names) {
     }
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
         struct slice reply;
-        if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+        if (!api_await_reply(exchange, &reply)) {
             return api_fail_link(exchange);
         }
         struct reply length = reply_next(&reply);
@@ -412,7 +412,7 @@ static bool exec_batch(struct writing *writing, unsigned n, struct slice *reply)
     link_send_strings(link, "EXEC");
     writing->error.size = 0;
     for (unsigned i = 0; i < n + 2; i++) {
-        if (!link_receive(link, LINK_WAIT_MS, reply)) {
+        if (!api_await_reply(writing->exchange, reply)) {
             buffer_assign(&writing->error, slice_of(link_error));
             return false;
         }
@@ -446,7 +446,7 @@ static bool write_separately(struct writing *writing, const struct key_change **
     }
     for (unsigned i = 0; i < n; i++) {
         struct slice reply;
-        is_linked = is_linked && link_receive(link, LINK_WAIT_MS, &reply);
+        is_linked = is_linked && api_await_reply(writing->exchange, &reply);
         if (is_linked) {
             record_outcome(writing, queued[i], reply_next(&reply));
         } else {

@@ -130,7 +130,8 @@ static bool scan_projects(struct exchange *exchange, struct search *search) {
 /* Limits concurrent searches, so that client commands wait for at most one short listing, however
  * many consoles are open. */
 static bool search_projects(struct exchange *exchange, struct search *search) {
-    if (!semaphore_acquire(&exchange->http->searches, LINK_WAIT_MS)) {
+    enum { QUEUE_TIMEOUT_MS = 60000 };
+    if (!semaphore_acquire(&exchange->http->searches, QUEUE_TIMEOUT_MS)) {
         return api_fail(exchange, 429, "BUSY", "too many concurrent project searches; try again");
     }
     bool ok = scan_projects(exchange, search);
@@ -149,8 +150,8 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
     }
     for (uint64_t i = 0; i < n; i++) {
         struct slice reply;
-        if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
-            return api_fail(exchange, 503, "BUSY", "the node is stopping or overloaded");
+        if (!api_await_reply(exchange, &reply)) {
+            return api_fail_link(exchange);
         }
         if (reply.data[0] != '-') {
             put_project(out, reply);

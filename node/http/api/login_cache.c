@@ -9,6 +9,7 @@ enum { SLOTS = 2048 };
 struct entry {
     uint64_t until_ms;
     unsigned generation;
+    bool omits_user;
     uint8_t digest[SECRET_DIGEST_SIZE];
     struct identity who;
 };
@@ -39,8 +40,10 @@ bool login_cache_find(struct login_cache *cache, const struct login_attempt *att
                       struct identity *who) {
     struct entry *entry = slot_for(cache, attempt);
     uint8_t digest[SECRET_DIGEST_SIZE];
+    bool is_same_user =
+        attempt->omits_user ? entry->omits_user : slice_equal(attempt->user, user_of(&entry->who));
     if (attempt->now_ms >= entry->until_ms || attempt->generation != entry->generation ||
-        !slice_equal(attempt->user, user_of(&entry->who))) {
+        !is_same_user) {
         return false;
     }
     secret_digest(attempt->secret, digest);
@@ -57,6 +60,7 @@ void login_cache_add(struct login_cache *cache, const struct login_attempt *atte
     struct entry *entry = slot_for(cache, attempt);
     entry->until_ms = attempt->now_ms + LOGIN_CACHE_MS;
     entry->generation = attempt->generation;
+    entry->omits_user = attempt->omits_user;
     entry->who = *who;
     secret_digest(attempt->secret, entry->digest);
 }

@@ -13,6 +13,7 @@ struct login_cache;
 struct login_attempt {
     const char *peer; /* its port is ignored */
     struct slice user;
+    bool omits_user; /* The token selects the project, whatever `user` is. */
     struct slice secret;
     unsigned generation; /* of the secret files when the attempt began */
     uint64_t now_ms;

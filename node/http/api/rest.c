@@ -2,6 +2,7 @@
 
 #include "node/http/api/api.h"
 #include "node/http/api/rest_codec.h"
+#include "node/sessions/auth/token_locator.h"
 #include "os/clock.h"
 
 enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
@@ -31,7 +32,8 @@ static bool check_method(struct exchange *exchange) {
     return api_fail(exchange, 405, "METHOD", "commands accept only GET, HEAD, POST and PUT");
 }
 
-/* The token is USER:SECRET with a percent-encoded user, or a secret of the project `default`. */
+/* The token is USER:SECRET with a percent-encoded user, a secret that locates its project, or a
+ * secret of the project `default`. */
 static bool use_token(struct rest *rest, struct slice secret) {
     struct exchange *exchange = rest->exchange;
     bool has_auth = exchange->http->policy.has_auth;
@@ -52,7 +54,10 @@ static bool use_token(struct rest *rest, struct slice secret) {
     exchange->user_size = exchange->login.size;
     buffer_put_u8(&exchange->login, ':');
     buffer_append_slice(&exchange->login, secret);
-    return true;
+    struct token_locator locator;
+    return names_user || !token_locator_read(secret, &locator) ||
+           token_locator_matches(&locator, slice_of("default")) ||
+           api_complete_login(exchange, &locator);
 }
 
 /* With auth = off, only the header keeps web pages out: an image or a link can request any URL
@@ -167,7 +172,7 @@ static bool await_reply(struct rest *rest, struct slice *reply) {
     struct link *link = &rest->exchange->link;
     const struct http_socket *socket = &rest->exchange->connection->socket;
     if (!rest->commands.may_block) {
-        return link_receive(link, LINK_WAIT_MS, reply);
+        return api_await_reply(rest->exchange, reply);
     }
     while (!link_receive(link, 0, reply)) {
         if (link->state != TUNNEL_OPEN || socket->is_broken || socket->has_ended ||

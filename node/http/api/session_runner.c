@@ -26,7 +26,7 @@ static bool receive_results(struct session_runner *runner) {
             return false;
         }
     }
-    if (!link_receive(&exchange->link, LINK_WAIT_MS, &runner->results)) {
+    if (!api_await_reply(exchange, &runner->results)) {
         return api_fail_link(exchange);
     }
     runner->base.is_rolled_back = error_kind_implied_by(runner->results) == ERROR_KIND_LIMIT;

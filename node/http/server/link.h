@@ -14,9 +14,6 @@ struct link {
     size_t consumed; /* of `input` */
 };
 
-/* A command that makes progress has no timeout, but its HTTP request holds one of few slots. */
-enum { LINK_WAIT_MS = 60000 };
-
 /* Queues a command. It is sent when the handler has to wait for a reply. */
 void link_send(struct link *link, unsigned argc, const struct slice *argv);
 /* The same for strings: link_send_strings(&link, "CLUSTER", "HEALTH"). */

@@ -26,3 +26,8 @@ bool token_locator_read(struct slice text, struct token_locator *locator) {
     *locator = (struct token_locator){(unsigned)(number >> 32), (uint32_t)number};
     return locator->slot < SLOT_COUNT;
 }
+
+bool token_locator_matches(const struct token_locator *locator, struct slice project) {
+    return locator->slot == slot_of(project) &&
+           locator->name_hash == (uint32_t)digest_seed(project);
+}

@@ -17,3 +17,4 @@ struct token_locator {
 void token_locator_write(char text[TOKEN_TEXT_SIZE + 1], struct slice project);
 /* Returns false unless the text is a token with a locator. */
 bool token_locator_read(struct slice text, struct token_locator *locator);
+bool token_locator_matches(const struct token_locator *locator, struct slice project);

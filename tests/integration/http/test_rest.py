@@ -218,6 +218,31 @@ class RestTest(CommandLineTest):
         self.assertEqual(Rest(self, node, token)("/publish/c/m")[0], 200)
         self.assertEqual(next_event(stream), b"data: message,c,m\n")
 
+    @sanitizer
+    @quick
+    def test_a_token_alone_selects_its_project(self):
+        cluster = self.start_protected()
+        cluster.wait_newest_level()
+        node = cluster[1]
+        names = "default", "shop", "a b%20:é user=x"
+        tokens = {name: self.create(node, name).rpartition(":")[2] for name in names}
+        for name, token in tokens.items():
+            rest = Rest(self, node, token)
+            for value in name, name * 20000:  # A large body makes the node check the login early.
+                self.assertEqual(rest("/", ["SET", "k", value]), (200, OK))
+                stored = node.call("GET", "k", credentials=(name, token))
+                self.assertEqual(stored, value.encode())
+            self.assertEqual(Rest(self, node, None)(f"/del/k?_token={token}"), (200, {"result": 1}))
+        rest = Rest(self, node, tokens["shop"])
+        other = {"X-Invoke-KV-Project": "default"}
+        self.assertEqual(error(rest("/get/k", None, other)), (403, "NOPERM"))
+        for wrong in rest.token[:-4] + "...p", f"default:{rest.token}":
+            self.assertEqual(error(Rest(self, node, wrong)("/get/k")), (401, "WRONGPASS"))
+        self.assertEqual(rest("/get/k")[0], 200)
+        node.call("PROJECT", "TOKEN", "REVOKE", "shop", rest.token.split("_")[1])
+        for path in "/get/k", "/ping":
+            self.assertEqual(error(rest(path)), (401, "WRONGPASS"))
+
     @quick
     def test_a_script_cannot_cause_status_401(self):
         node = self.start_protected()[1]
