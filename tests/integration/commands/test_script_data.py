@@ -263,7 +263,8 @@ class ScriptDataTest(ClusterTest):
         self.assertEqual(self.grow_until_refused(lease), quota)
         used = self.grow_until_refused(lease + "redis.call('SADD', 'marks', ARGV[1])")
         self.assertIn(used - quota, range(31 << 10, (32 << 10) + 1))
-        self.assertEqual(self.eval(lease + "return redis.call('LPOP', 'l')", "k", "x" * 900), b"job")
+        take = lease + "return redis.call('LPOP', 'l')"
+        self.assertEqual(self.eval(take, "k", "x" * 900), b"job")
 
     @quick
     @asan

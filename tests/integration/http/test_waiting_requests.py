@@ -27,17 +27,15 @@ class WaitingRequestsTest(ClusterTest):
 
     def test_an_interrupted_write_is_uncertain(self):
         node = self.start_without_quorum()
+        key = {"project": "default", "key": "k"}
         requests = [
-            ("GET", "key", None, {"key": "k"}),
-            ("PUT", "key", {"value": "1"}, {"key": "k"}),
-            ("DELETE", "key", None, {"key": "k"}),
-            ("POST", "projects", {"name": "new"}, None),
+            ("GET", "key", None, key),
+            ("PUT", "key", {"value": "1"}, key),
+            ("DELETE", "key", None, key),
+            ("POST", "projects", {"name": "new"}, {}),
         ]
         with ThreadPoolExecutor(len(requests)) as pool:
-            answers = [
-                pool.submit(Api(node), *request, **({"project": "default", **query} if query else {}))
-                for *request, query in requests
-            ]
+            answers = [pool.submit(Api(node), *request, **query) for *request, query in requests]
             self.wait_for_commands(node, len(requests) + 1)  # PUT also reads the new version.
             node.stop()
         read, *writes = (code(answer.result()) for answer in answers)
