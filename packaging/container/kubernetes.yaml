@@ -149,6 +149,7 @@ spec:
               memory: 6Gi
             requests:
               cpu: "1"
+              memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/invoke-kv}
             - {name: secrets, mountPath: /etc/invoke-kv/secrets, readOnly: true}

@@ -29,9 +29,9 @@ publicUrl: ""
 config: {}
 
 # The server fits its memory settings to limits.memory, which should be at least 1Gi. It can use four fifths of that,
-# so requests.memory is omitted, and Kubernetes reserves the limit.
+# so set requests.memory to the same value. Its default is lower because an upgraded pod must still fit on its host.
 resources:
-  requests: {cpu: "1"}
+  requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 6Gi}
 
 storage:
