@@ -53,6 +53,11 @@ const struct project_setting *project_setting_next(const struct project_setting 
  */
 const struct project_setting *project_setting_find(struct slice word, unsigned flags);
 
+/* Whether the value is a work limit above the default, which needs feature level 8. */
+static inline bool setting_raises_work(const struct project_setting *setting, int64_t value) {
+    return setting->id == PROJECT_SETTING_WORK && value > setting->fixed_default;
+}
+
 /* ---- records and changes ---- */
 
 /* These two ignore `database` unless the setting has a value for each database. */

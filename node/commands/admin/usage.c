@@ -5,6 +5,7 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/codec/limits.h"
+#include "node/machine/codec/state.h"
 #include "node/machine/codec/usage.h"
 #include "node/sessions/shared/settings.h"
 #include "protocol/resp.h"
@@ -206,7 +207,9 @@ static bool parse_changes(struct call *call, struct buffer *changes) {
         if (setting_parse(setting, call->argv[i + 1], changes, &error) != ERROR_NONE) {
             return REJECT(call, "%s", error.message);
         }
-        if (!call_check_level(call, setting->level)) {
+        bool raises_work =
+            setting_raises_work(setting, setting_get(setting, buffer_slice(changes), 0));
+        if (!call_check_level(call, raises_work ? MACHINE_LEVEL_8 : setting->level)) {
             return false;
         }
     }

@@ -82,8 +82,12 @@ static inline bool operation_fail_at_limit(struct operation *request, struct res
 static inline void limit_work(struct operation_context *context, const struct project *owner,
                               const struct command *command) {
     if (!command_has_trait(command->kind, TRAIT_UNCOUNTED | TRAIT_ADMINISTERS)) {
-        budget_limit_work(&context->keyspace->budget,
-                          (uint64_t)settings_value(owner, PROJECT_SETTING_WORK));
+        uint64_t max_work = (uint64_t)settings_value(owner, PROJECT_SETTING_WORK);
+        budget_limit_work(&context->keyspace->budget, max_work);
+        /* A script keeps the default, which leaves the margin of budget_allow_replay(). */
+        if (!context->keyspace->is_mirror) {
+            budget_raise_work(&context->keyspace->budget, max_work);
+        }
     }
 }
 

@@ -13,7 +13,9 @@ static bool check_changes(struct operation *op, struct slice changes, unsigned f
     struct reader entries = reader_make(changes);
     while (entries.rest.size > 0) {
         struct setting_entry entry;
-        if (!setting_entry_read(&entries, &entry) || (entry.setting->flags & flags) != flags) {
+        if (!setting_entry_read(&entries, &entry) || (entry.setting->flags & flags) != flags ||
+            (setting_raises_work(entry.setting, entry.value) &&
+             op->context->catalog->state.level < MACHINE_LEVEL_8)) {
             return OP_REFUSE(op, REFUSAL_SETTING);
         }
         /* Shards raise their levels one after another. */

@@ -89,6 +89,15 @@ static inline void budget_limit_work(struct budget *budget, uint64_t max_work) {
     }
 }
 
+/* Applies a project's own limit if it is above the default. A spent budget stays spent. */
+static inline void budget_raise_work(struct budget *budget, uint64_t max_work) {
+    if (max_work > LIMIT_COMMAND_WORK && budget->max_work == LIMIT_COMMAND_WORK &&
+        budget->total.work > 0) {
+        budget->total.work += max_work - budget->max_work;
+        budget->max_work = max_work;
+    }
+}
+
 /* A script was charged when it ran, and a refusal of its replay would apply only some of its
  * writes. The replay may cost somewhat more, because it frees pages and has loaded other values. */
 static inline void budget_allow_replay(struct budget *budget) {
