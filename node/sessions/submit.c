@@ -258,6 +258,7 @@ void call_submit_as(struct call *call, struct submission *submission) {
 
 static void slot_abandon(struct reply_slot *slot) {
     slot->session = NULL;
+    slot->op.run.is_withdrawn |= !slot->op.is_write && slot->step == NULL;
     if (slot->step != NULL && slot->step->on_abandoned != NULL) {
         slot->step->on_abandoned(slot->step);
     }

@@ -226,7 +226,11 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
         meter_release(&slot->meter);
     }
     if (session == NULL) {
-        count_op(slot, result_number(result), took_us, lookups);
+        if (op->run.is_withdrawn && result->kind == RESULT_ERROR && result->code == ERROR_BUSY) {
+            meter_release(&slot->meter); /* The read was neither served nor refused. */
+        } else {
+            count_op(slot, result_number(result), took_us, lookups);
+        }
         slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
     }
