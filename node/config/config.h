@@ -156,6 +156,11 @@ bool config_parse_name(struct slice value, char *field);
 
 /* Returns max_memory, or less if the process does not have enough memory for that setting. */
 uint64_t config_usable_memory(const struct config *config);
+/* These return the limits for queued calls of scripts, and for the cache of large results. */
+uint64_t config_script_queue_bytes(const struct config *config);
+uint64_t config_large_result_bytes(const struct config *config);
+/* Returns the sum of the limits of all caches and queues that other nodes can fill. */
+uint64_t config_cluster_bytes(const struct config *config);
 /* Returns the memory that the node and its script processes can use together. */
 uint64_t config_needed_memory(const struct config *config);
 /* Warns if that exceeds the memory of the process. */

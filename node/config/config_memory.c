@@ -8,6 +8,7 @@
 
 #include "node/config/config_internal.h"
 #include "node/machine/codec/command.h"
+#include "node/process/queue_limits.h"
 
 /* The memory that a node needs without caches, including a few requests. */
 #define PROCESS_OVERHEAD_BYTES (64 * MIB)
@@ -55,11 +56,32 @@ static uint64_t minimum_memory(const struct config *config) {
     return baseline_bytes(config) / 2 * 3;
 }
 
+uint64_t config_script_queue_bytes(const struct config *config) {
+    return lower(config_usable_memory(config) / 8, QUEUED_SCRIPTS_BYTES);
+}
+
+uint64_t config_large_result_bytes(const struct config *config) {
+    return lower(config_usable_memory(config) / 6, LARGE_RESULTS_BYTES);
+}
+
+/* Idempotency sessions get half of a budget. Only gateways without a replica need large results. */
+uint64_t config_cluster_bytes(const struct config *config) {
+    uint64_t n_peers = config->n_nodes > 0 ? config->n_nodes - 1 : 0;
+    bool is_placed = config->replicas > 0 && config->replicas < config->n_nodes;
+    uint64_t results =
+        is_placed ? OUTCOMES_BYTES + config_large_result_bytes(config) + UNSENT_REPLIES_BYTES
+                  : OUTCOMES_NO_PLACEMENT_BYTES;
+    return baseline_bytes(config) + config_budget_bytes(config) / 2 +
+           config_script_queue_bytes(config) + results + n_peers * LINK_QUEUES * LINK_QUEUE_BYTES;
+}
+
 uint64_t config_needed_memory(const struct config *config) {
     uint64_t under_load = config->max_memory / 8 * 7 + config_budget_bytes(config);
     uint64_t for_one_request = baseline_bytes(config) + config_largest_request_bytes(config);
     uint64_t for_inflight = baseline_bytes(config) + config->max_memory_inflight;
-    return higher(under_load, higher(for_one_request, for_inflight)) + config->script_memory;
+    return higher(higher(under_load, config_cluster_bytes(config)),
+                  higher(for_one_request, for_inflight)) +
+           config->script_memory;
 }
 
 /* Lowers a size to `most`, unless the operator has set it. */

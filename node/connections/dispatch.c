@@ -505,6 +505,10 @@ size_t session_unfinished_bytes(const struct session *session) {
 void session_close_for_memory(struct session *session, const struct error *error) {
     session_limits_reached(session->host, CLIENT_LIMIT_MEMORY, session->peer,
                            session_project(session), error->message);
+    session_abort(session, error);
+}
+
+void session_abort(struct session *session, const struct error *error) {
     /* An error can be sent only as the next reply. */
     if (session->closing || session->multiplexing != NULL || session->replies.unsent > 0 ||
         !list_empty(&session->replies.slots)) {

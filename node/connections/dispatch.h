@@ -63,8 +63,12 @@ void session_trim(struct session *session);
 /* Returns the memory of what the client has begun or not read: its incomplete commands, its
  * transaction, its replies and its subscriptions. */
 size_t session_unfinished_bytes(const struct session *session);
+/* A session that holds no more is ordinary, and the limits on connections bound its memory. */
+enum { SESSION_ORDINARY_BYTES = 2048 };
 /* Ends the session without waiting for its client. */
 void session_close_for_memory(struct session *session, const struct error *error);
+/* Does the same, but does not report that a limit was reached. */
+void session_abort(struct session *session, const struct error *error);
 
 /* Returns the output that is ready. The transport consumes it or moves it with output_append(), and
  * reports the bytes that it has sent with session_sent(). */

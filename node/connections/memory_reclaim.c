@@ -6,11 +6,7 @@
 #include "node/connections/dispatch.h"
 #include "node/sessions/state/session.h"
 
-enum {
-    /* A session that holds no more is ordinary, and the limits on connections bound its memory. */
-    UNFINISHED_MIN = 2048,
-    HTTP_REQUEST_BYTES = 16 * 1024 /* at least; the HTTP thread frees it with the session */
-};
+enum { HTTP_REQUEST_BYTES = 16 * 1024 }; /* at least; the HTTP thread frees it with the session */
 
 struct candidate {
     struct session *session;
@@ -37,7 +33,7 @@ static uint64_t reclaimable_bytes(const struct session *session) {
         return 0;
     }
     if (session->multiplexing != NULL) {
-        uint64_t ordinary = (uint64_t)session->multiplexing->n_lanes * UNFINISHED_MIN;
+        uint64_t ordinary = (uint64_t)session->multiplexing->n_lanes * SESSION_ORDINARY_BYTES;
         return session->reply_memory.charged > ordinary ? session->reply_memory.charged : 0;
     }
     uint64_t bytes = session_unfinished_bytes(session);
@@ -48,7 +44,7 @@ static size_t list_candidates(struct session_host *host, struct candidate *candi
     size_t n = 0;
     LIST_EACH(struct session, session, &host->sessions, link) {
         uint64_t bytes = reclaimable_bytes(session);
-        if (bytes > UNFINISHED_MIN) {
+        if (bytes > SESSION_ORDINARY_BYTES) {
             candidates[n++] =
                 (struct candidate){session, session->memory.account->node.hash, bytes};
         }

@@ -29,6 +29,7 @@ struct memory_account {
     struct hash_node node; /* The hash is the owner. */
     uint64_t total_bytes;
     uint64_t bytes[MEMORY_CLIENT_KINDS];
+    uint64_t deleted_index; /* see node/connections/deleted_projects.h; 0 if unknown */
     size_t name_size;
     uint8_t name[];
 };
@@ -38,6 +39,20 @@ struct memory_ledger {
     uint64_t client_bytes; /* the sum of all accounts */
     struct hash_table accounts;
 };
+
+/* Lets a module that knows only the names of projects charge them. */
+struct memory_charger {
+    void (*charge)(void *data, struct slice project, enum memory_kind kind, int64_t bytes);
+    void *data;
+};
+
+/* A zero-initialized charger does nothing. */
+static inline void memory_charger_add(const struct memory_charger *charger, struct slice project,
+                                      enum memory_kind kind, int64_t bytes) {
+    if (charger->charge != NULL) {
+        charger->charge(charger->data, project, kind, bytes);
+    }
+}
 
 const char *memory_kind_name(enum memory_kind kind);
 

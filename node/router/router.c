@@ -300,6 +300,9 @@ static bool dispatch(struct route *route, struct op *op) {
     if (op->routing.queue != NULL && resend_take_back(route->router, op)) {
         return true;
     }
+    if (router_skips_read(route, op, false)) {
+        return true;
+    }
     uint64_t leader = route_leader(route);
     if (leader == 0) {
         return fail_if_halted(route, op);
@@ -521,8 +524,9 @@ struct router *router_new(const struct router_options *options) {
     router->next_sequence = 1;
     /* A gateway asks within its request timeout, but starts from an index that it learned some time
      * before the request. */
-    router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
-                                                      2 * ROUTER_SILENCE_MS);
+    router->outcomes = outcomes_new(
+        LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms + 2 * ROUTER_SILENCE_MS,
+        options->large_result_bytes, options->charger);
     unsent_replies_init(&router->unsent, &router->options.port);
     list_init(&router->finished);
     list_init(&router->ops);

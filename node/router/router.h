@@ -22,6 +22,8 @@
 #pragma once
 
 #include "node/process/memory_ceiling.h"
+#include "node/process/memory_ledger.h"
+#include "node/process/queue_limits.h"
 #include "node/replica/shard.h"
 #include "node/router/op.h"
 #include "raft/transport/peers.h"
@@ -63,6 +65,8 @@ struct router_options {
     /* Limits the writes in flight to a shard while several shards or projects are active. */
     uint64_t window_bytes;
     uint64_t default_quota;
+    uint64_t large_result_bytes; /* see outcomes_cache_large() */
+    struct memory_charger charger;
     struct router_port port;
 };
 
@@ -123,7 +127,8 @@ struct router_stats {
     uint64_t uncommitted_bytes; /* of entries that this node proposed as a leader */
 };
 struct router_stats router_stats(const struct router *router);
-/* Returns the memory of the reads and results that this node keeps for other gateways. */
+/* Returns the memory of the reads and results that this node keeps for other gateways, except
+ * those that are charged to projects. */
 uint64_t router_result_bytes(const struct router *router);
 /* Returns the sampled time of clients' operations for each wait_reason. */
 const uint64_t *router_waited_ms(const struct router *router);

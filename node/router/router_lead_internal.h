@@ -1,6 +1,7 @@
 /* The leader's side of the router. */
 #pragma once
 
+#include "node/process/queue_limits.h"
 #include "node/router/forward.h"
 #include "node/router/op.h"
 #include "node/router/router_deferred_internal.h"
@@ -12,8 +13,7 @@ enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
     ROUTER_READ_JOBS = 4, /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
-    ROUTER_REPLY_QUEUE = 16 << 20,       /* While more is queued for a peer, its reads pause ... */
-    ROUTER_SMALL_REPLY = 2048,           /* ... unless their replies have at most this size. */
+    ROUTER_SMALL_REPLY = 2048,           /* Such reads do not pause at ROUTER_REPLY_QUEUE. */
     ROUTER_ALONE = 64 * 1024,            /* larger commands are batches of their own */
     ROUTER_BATCH_WAIT_MS = 10,           /* the longest that a batch waits for the one before it */
 };

@@ -91,10 +91,16 @@ uint64_t run_bytes(const struct run *run) {
     return SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
 }
 
+void script_queue_charge(struct script_queue *queue, int64_t bytes) {
+    struct scripts *scripts = queue->scripts;
+    queue->bytes += (uint64_t)bytes;
+    scripts->waiting_bytes += (uint64_t)bytes;
+    memory_charger_add(&scripts->options.charger, script_queue_project(queue), MEMORY_SCRIPTS,
+                       bytes);
+}
+
 void run_free(struct script_queue *queue, struct run *run) {
-    uint64_t bytes = run_bytes(run);
-    queue->bytes -= bytes;
-    queue->scripts->waiting_bytes -= bytes;
+    script_queue_charge(queue, -(int64_t)run_bytes(run));
     if (run->was_batched && queue->state != SCRIPT_QUEUE_WAITING) {
         list_move(&queue->finished, &run->link);
     } else {

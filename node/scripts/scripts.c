@@ -32,13 +32,22 @@ static void answer_kill(struct script_queue *queue, struct run *run) {
     run_answer(queue, run, &result);
 }
 
+/* A few large calls can fill the whole limit, so a project that stays far below an equal part is
+ * always admitted. */
+static bool has_room(const struct script_queue *queue, uint64_t bytes) {
+    enum { EQUAL_PART_DIVISOR = 8 };
+    const struct scripts *scripts = queue->scripts;
+    uint64_t limit = scripts->options.queue_bytes;
+    return fair_share_allows(limit, scripts->waiting_bytes, queue->bytes) ||
+           queue->bytes + bytes <= limit / EQUAL_PART_DIVISOR / scripts->queues.count;
+}
+
 static void add_run(struct script_queue *queue, struct run *run) {
     struct scripts *scripts = queue->scripts;
     uint64_t bytes = run_bytes(run);
-    bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, queue->bytes);
+    bool fits = has_room(queue, bytes);
     run->since_ms = scripts_now(scripts);
-    queue->bytes += bytes;
-    scripts->waiting_bytes += bytes;
+    script_queue_charge(queue, (int64_t)bytes);
     list_push(&queue->waiting, &run->link);
     if ((run->calls[0].flags & SCRIPT_CALL_KILL) != 0) {
         answer_kill(queue, run);
@@ -318,8 +327,4 @@ void scripts_free(struct scripts *scripts) {
 
 void scripts_set_budget(struct scripts *scripts, uint64_t bytes) {
     scripts->options.budget_bytes = bytes;
-}
-
-uint64_t scripts_waiting_bytes(const struct scripts *scripts) {
-    return scripts->waiting_bytes;
 }

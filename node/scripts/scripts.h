@@ -28,6 +28,8 @@ struct scripts_options {
     uint64_t max_value;
     uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
     uint64_t default_quota;
+    uint64_t queue_bytes; /* the limit for queued calls, of which each project gets a fair share */
+    struct memory_charger charger;
     /* For a message, `name` is the channel; see publish_admit(). For any other operation, it is the
      * command's name, and the result is an error if the feature level is too low. */
     void (*admit)(void *data, enum command_kind operation, struct slice project, struct slice name,
@@ -43,9 +45,6 @@ struct scripts *scripts_new(const struct scripts_options *options);
 void scripts_free(struct scripts *scripts);
 /* Replaces scripts_options.budget_bytes. */
 void scripts_set_budget(struct scripts *scripts, uint64_t bytes);
-
-/* Returns the memory of the queued calls. */
-uint64_t scripts_waiting_bytes(const struct scripts *scripts);
 
 /* Runs an EVAL_RO command. `op` must stay valid until its `done` callback. */
 void scripts_submit(struct scripts *scripts, struct op *op);

@@ -23,8 +23,6 @@ enum {
     SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */
     SCRIPTS_READ_TRIES = 3       /* attempts of a read-only script before the leader runs it */
 };
-/* The memory limit for queued calls. Each project gets a fair share. */
-#define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
 /* The overhead charged for each queued call. */
 #define SCRIPTS_CALL_OVERHEAD_BYTES 1024
 /* The size of this node's source cache for read-only scripts. */
@@ -221,6 +219,8 @@ struct script_queue *script_queue_get(struct scripts *scripts, unsigned shard, s
                                       bool is_read_only);
 void script_queue_release_finished(struct script_queue *queue);
 void script_queue_free(struct script_queue *queue);
+/* Counts calls that enter or leave the queue. */
+void script_queue_charge(struct script_queue *queue, int64_t bytes);
 /* A queue that enters SCRIPT_QUEUE_WAITING moves to the back of scripts.waiting, where
  * start_queues() frees it if it is empty. */
 void script_queue_set_state(struct script_queue *queue, enum script_queue_state state);

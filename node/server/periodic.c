@@ -110,6 +110,9 @@ static void run_period(struct server *server, uint64_t now_ms) {
         shards_reclaim_log(server->shards, archive_retained_bytes(server->archive),
                            disk_usage(server->disk)->is_tight);
     }
+    if (server->local.is_started && !server->local.is_stopping) {
+        deleted_projects_tick(&server->deleted_projects, &server->sessions);
+    }
     collector_scan_projects(server->collector, now_ms);
     collector_rank_memory(server->collector, &server->sessions.memory);
     if (checks_enabled()) {

@@ -22,6 +22,7 @@
 #include "node/sessions/pubsub/publish.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/sign_in.h"
+#include "node/sessions/state/memory.h"
 #include "node/telemetry/audit_backlog.h"
 
 enum {
@@ -29,9 +30,8 @@ enum {
     STOP_GRACE_MS = 1000     /* how long it waits for replies to be sent */
 };
 
-/* A full queue drops messages. LINK_QUEUE_BYTES must therefore stay well above ROUTER_REPLY_QUEUE
- * and GROUP_QUEUE_BYTES, at which the senders pause, also on a node with little memory. */
-enum { LINK_QUEUE_BYTES = 32 << 20, LINK_RECONNECT_MIN_MS = 20, LINK_RECONNECT_MAX_MS = 1000 };
+static_assert((int)LINK_QUEUES == (int)PEER_TRAFFIC_KINDS, "the memory plan counts every queue");
+enum { LINK_RECONNECT_MIN_MS = 20, LINK_RECONNECT_MAX_MS = 1000 };
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
@@ -89,6 +89,8 @@ static void make_router(struct server *server) {
                                          config->max_memory_inflight + max_operation_bytes,
                                      .window_bytes = config->shard_window,
                                      .default_quota = config->default_quota,
+                                     .large_result_bytes = config_large_result_bytes(config),
+                                     .charger = session_host_memory_charger(&server->sessions),
                                      .port = server_router_port(server)};
     server->router = router_new(&options);
 }
@@ -124,6 +126,9 @@ static void make_scripts(struct server *server) {
                                             .max_value = config->max_value,
                                             .budget_bytes = config_budget_bytes(config),
                                             .default_quota = config->default_quota,
+                                            .queue_bytes = config_script_queue_bytes(config),
+                                            .charger =
+                                                session_host_memory_charger(&server->sessions),
                                             .now_ms = server_now,
                                             .data = server};
     server->scripts = scripts_new(&options);

@@ -10,6 +10,7 @@
 #include "node/cluster/recovery/coordinator.h"
 #include "node/cluster/state/budgets.h"
 #include "node/config/tls_files.h"
+#include "node/connections/deleted_projects.h"
 #include "node/connections/listener_uv.h"
 #include "node/disk/scrubber.h"
 #include "node/http/server/http.h"
@@ -84,6 +85,7 @@ struct server {
     struct client_log *client_log;
     struct audit_backlog *audit_backlog;
     struct memory_monitor *memory_monitor;
+    struct deleted_projects deleted_projects;
     struct recorder *recorder;
     struct health *health;
     struct collector *collector;

@@ -20,6 +20,7 @@ struct large_result {
     unsigned shard;
     uint64_t at_ms;
     struct job_result kept; /* borrows `data` */
+    struct slice project;   /* borrows the end of `data` */
     uint8_t data[];
 };
 
@@ -39,16 +40,20 @@ struct outcomes {
     bool is_placed;
     uint64_t bytes;
     struct list_node blocks; /* oldest first */
-    uint64_t large_bytes;
+    uint64_t large_bytes, large_bytes_max;
+    struct memory_charger charger;
     struct list_node large; /* oldest first */
     struct buffer scratch;
     struct shard_outcomes shards[];
 };
 
-struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms) {
+struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms, uint64_t large_bytes_max,
+                              struct memory_charger charger) {
     struct outcomes *outcomes =
         mem_zalloc(1, sizeof *outcomes + n_shards * sizeof outcomes->shards[0]);
     outcomes->keep_ms = keep_ms;
+    outcomes->large_bytes_max = large_bytes_max;
+    outcomes->charger = charger;
     list_init(&outcomes->blocks);
     list_init(&outcomes->large);
     return outcomes;
@@ -70,19 +75,29 @@ static void drop(struct outcomes *outcomes, struct block *block) {
     mem_free(block);
 }
 
-static void evict_large(struct outcomes *outcomes, uint64_t max_bytes, uint64_t now_ms) {
+static void charge_large(struct outcomes *outcomes, const struct large_result *large, int sign) {
+    int64_t bytes = sign * (int64_t)large->kept.result.data.size;
+    outcomes->large_bytes += (uint64_t)bytes;
+    memory_charger_add(&outcomes->charger, large->project, MEMORY_LARGE_RESULTS, bytes);
+}
+
+static void drop_large(struct outcomes *outcomes, struct large_result *large) {
+    charge_large(outcomes, large, -1);
+    list_remove(&large->link);
+    mem_free(large);
+}
+
+static void expire_large(struct outcomes *outcomes, uint64_t now_ms) {
     LIST_DRAIN(struct large_result, large, &outcomes->large, link) {
-        if (outcomes->large_bytes <= max_bytes && now_ms < large->at_ms + outcomes->keep_ms) {
+        if (now_ms < large->at_ms + outcomes->keep_ms) {
             return;
         }
-        outcomes->large_bytes -= large->kept.result.data.size;
-        list_remove(&large->link);
-        mem_free(large);
+        drop_large(outcomes, large);
     }
 }
 
 void outcomes_free(struct outcomes *outcomes) {
-    evict_large(outcomes, 0, UINT64_MAX);
+    expire_large(outcomes, UINT64_MAX);
     while (!list_empty(&outcomes->blocks)) {
         drop(outcomes, oldest_of(outcomes));
     }
@@ -98,11 +113,11 @@ void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
            (outcomes->bytes > max_bytes || now_ms >= block->at_ms + outcomes->keep_ms)) {
         drop(outcomes, block);
     }
-    evict_large(outcomes, OUTCOMES_LARGE_BYTES, now_ms);
+    expire_large(outcomes, now_ms);
 }
 
 uint64_t outcomes_memory(const struct outcomes *outcomes) {
-    return outcomes->bytes + outcomes->large_bytes;
+    return outcomes->bytes;
 }
 
 /* --- caching ---------------------------------------------------------------------------------- */
@@ -178,19 +193,58 @@ void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, ui
     keep_results(outcomes, job, now_ms);
 }
 
-void outcomes_cache_large(struct outcomes *outcomes, unsigned shard,
+/* The limits allow fewer than a hundred large results, so a search is cheap. */
+static uint64_t large_bytes_of(const struct outcomes *outcomes, struct slice project) {
+    uint64_t bytes = 0;
+    LIST_EACH(const struct large_result, large, &outcomes->large, link) {
+        bytes += slice_equal(large->project, project) ? large->kept.result.data.size : 0;
+    }
+    return bytes;
+}
+
+/* Returns the oldest result of the project that would hold the most once `project` has `size` more
+ * bytes, or NULL if that project has none yet. */
+static struct large_result *choose_victim(const struct outcomes *outcomes, struct slice project,
+                                          size_t size) {
+    struct large_result *victim = NULL;
+    uint64_t most = size - 1; /* Among equal holders, the oldest result goes first. */
+    LIST_EACH(struct large_result, large, &outcomes->large, link) {
+        uint64_t held = large_bytes_of(outcomes, large->project) +
+                        (slice_equal(large->project, project) ? size : 0);
+        if (held > most) {
+            victim = large;
+            most = held;
+        }
+    }
+    return victim;
+}
+
+void outcomes_cache_large(struct outcomes *outcomes, unsigned shard, struct slice project,
                           const struct job_result *result, uint64_t now_ms) {
     size_t size = result->result.data.size;
     if (size > LIMIT_ENTRY_SIZE) {
         return; /* No message can carry it. */
     }
-    evict_large(outcomes, OUTCOMES_LARGE_BYTES - size, now_ms);
-    struct large_result *large = mem_alloc(sizeof *large + size);
-    *large = (struct large_result){.shard = shard, .at_ms = now_ms, .kept = *result};
+    expire_large(outcomes, now_ms);
+    while (outcomes->large_bytes > 0 && outcomes->large_bytes + size > outcomes->large_bytes_max) {
+        struct large_result *victim = choose_victim(outcomes, project, size);
+        if (victim == NULL) {
+            return;
+        }
+        drop_large(outcomes, victim);
+    }
+    struct large_result *large = mem_alloc(sizeof *large + size + project.size);
+    *large = (struct large_result){.shard = shard,
+                                   .at_ms = now_ms,
+                                   .kept = *result,
+                                   .project = slice_make(large->data + size, project.size)};
     large->kept.result.data = (struct buffer){.data = large->data, .size = size};
     memcpy(large->data, result->result.data.data, size);
+    if (project.size > 0) {
+        memcpy(large->data + size, project.data, project.size);
+    }
     list_push(&outcomes->large, &large->link);
-    outcomes->large_bytes += size;
+    charge_large(outcomes, large, 1);
 }
 
 /* --- recalling -------------------------------------------------------------------------------- */

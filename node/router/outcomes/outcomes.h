@@ -10,31 +10,33 @@
  * This module does no I/O. Event loop only. */
 #pragma once
 
+#include "node/process/memory_ledger.h"
+#include "node/process/queue_limits.h"
 #include "node/router/op.h"
 #include "node/worker/jobs.h"
 #include "raft/log/log.h"
 
-#define OUTCOMES_BYTES (32 * MIB)             /* for all shards; the oldest results are evicted */
-#define OUTCOMES_NO_PLACEMENT_BYTES (4 * MIB) /* the limit if every node has every shard */
-#define OUTCOMES_RESULT_BYTES (1 * MIB)       /* The record of a larger result is an error. */
-/* Such results are kept apart. This is what one project can have in flight at one gateway. */
-#define OUTCOMES_LARGE_BYTES (OP_GRANT_BYTES_MAX + LIMIT_ENTRY_SIZE)
+#define OUTCOMES_RESULT_BYTES (1 * MIB) /* The record of a larger result is an error. */
 
 struct outcomes;
 
-struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms);
+struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms, uint64_t large_bytes_max,
+                              struct memory_charger charger);
 void outcomes_free(struct outcomes *outcomes);
 
 /* Records that the replica continues after `applied`, and that earlier results are unknown. */
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied);
 /* Caches the results of an apply job. Jobs must arrive in log order. */
 void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms);
-/* Copies a result that exceeds OUTCOMES_RESULT_BYTES. */
-void outcomes_cache_large(struct outcomes *outcomes, unsigned shard,
+/* Copies a result that exceeds OUTCOMES_RESULT_BYTES, and charges it to the project. Beyond
+ * `large_bytes_max`, the project that holds the most loses its oldest result, which can be the new
+ * one. An empty cache accepts a result of any size. */
+void outcomes_cache_large(struct outcomes *outcomes, unsigned shard, struct slice project,
                           const struct job_result *result, uint64_t now_ms);
 /* Evicts the results that are older than `keep_ms`. */
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms);
 
+/* Returns the memory of the results that are not charged to projects. */
 uint64_t outcomes_memory(const struct outcomes *outcomes);
 
 /* The part of the log for which a replica has all results of a gateway's writes. */

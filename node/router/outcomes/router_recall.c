@@ -3,6 +3,7 @@
  * the log. When it learns of such a term or fence, it asks the leader for the results of its writes
  * (outcomes.h), and proceeds as if it had applied the entries itself. */
 #include "base/threshold.h"
+#include "node/machine/codec/project_name.h"
 #include "node/router/outcomes/router_recall_internal.h"
 #include "node/router/outcomes/router_settle_internal.h"
 #include "node/router/router_internal.h"
@@ -76,6 +77,24 @@ static bool is_voter(const struct route *route, uint64_t node) {
     return false;
 }
 
+/* Only large results need their project, so the job does not record it. */
+static struct slice project_of_result(const struct job *job, const struct job_result *result) {
+    const struct payload *entry =
+        job->apply.entries[result->index - job->apply.entries[0].index].payload;
+    struct command_batch batch;
+    struct gateway_request_id id;
+    struct command command;
+    bool is_valid = command_batch_decode(payload_slice(entry), &batch, NULL) == ERROR_NONE;
+    for (unsigned i = 0; is_valid && i < batch.count; i++) {
+        is_valid = command_batch_next(&batch, &id, &command, NULL) == ERROR_NONE;
+        if (is_valid && id.node == result->request_id.node && id.boot == result->request_id.boot &&
+            id.sequence == result->request_id.sequence) {
+            return project_owner(command.project);
+        }
+    }
+    return (struct slice){0};
+}
+
 void recall_keep_results(struct route *route, const struct job *job) {
     struct router *router = route->router;
     outcomes_cache_results(router->outcomes, job, router_now(router));
@@ -83,7 +102,8 @@ void recall_keep_results(struct route *route, const struct job *job) {
         const struct job_result *each = &job->applied.results[i];
         if (each->is_kept && each->result.data.size > THRESHOLD(OUTCOMES_RESULT_BYTES) &&
             !is_voter(route, each->request_id.node)) {
-            outcomes_cache_large(router->outcomes, route->number, each, router_now(router));
+            outcomes_cache_large(router->outcomes, route->number, project_of_result(job, each),
+                                 each, router_now(router));
         }
     }
 }

@@ -7,9 +7,6 @@
 
 #include "node/router/router.h"
 
-/* Once this much is held for all gateways together, further replies are dropped. */
-#define UNSENT_REPLIES_BYTES (2 * LIMIT_REPLY_SIZE)
-
 struct unsent_replies {
     const struct router_port *port;
     struct list_node gateways; /* only those that have replies */

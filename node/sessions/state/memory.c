@@ -106,6 +106,17 @@ void session_memory_charge(struct session *session, uint64_t key, enum memory_ki
     }
 }
 
+static void charge_project(void *data, struct slice project, enum memory_kind kind, int64_t bytes) {
+    struct session_host *host = data;
+    uint64_t key = project_limits_key(host->projects, project);
+    memory_account_charge(&host->memory, memory_ledger_open(&host->memory, key, project), kind,
+                          bytes);
+}
+
+struct memory_charger session_host_memory_charger(struct session_host *host) {
+    return (struct memory_charger){charge_project, host};
+}
+
 __attribute__((cold, noinline)) static enum error_code
 check_under_pressure(const struct session_host *host, enum memory_level level, uint64_t used,
                      uint64_t max, uint64_t held, bool is_write, struct error *error) {

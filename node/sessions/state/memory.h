@@ -21,6 +21,9 @@ void session_memory_set_input(struct session *session, size_t bytes);
 void session_memory_charge(struct session *session, uint64_t key, enum memory_kind kind,
                            int64_t bytes);
 
+/* Returns a charger for the host's ledger. */
+struct memory_charger session_host_memory_charger(struct session_host *host);
+
 /* Returns ERROR_BUSY if the node is close to max_memory, and refuses an owner that holds `held`. */
 enum error_code session_host_check_memory(const struct session_host *host, uint64_t held,
                                           bool is_write, struct error *error);

@@ -298,6 +298,31 @@ TEST(the_defaults_fit_the_memory_of_the_process) {
     assert_int_equal(config_needed_memory(&config), 768 * MIB);
 }
 
+/* Returns the memory for the node's own limits, all reached at once, and for its scripts. */
+static uint64_t sum_of_limits(uint64_t limit, unsigned n_nodes, unsigned replicas) {
+    assert_int_equal(parse_within(limit, MINIMAL), ERROR_NONE);
+    config.n_nodes = n_nodes;
+    config.replicas = replicas;
+    uint64_t sum = config_cluster_bytes(&config) + config.script_memory;
+    assert_true(sum <= config_needed_memory(&config));
+    return sum;
+}
+
+TEST(the_limits_together_fit_the_memory_of_the_process) {
+    for (uint64_t limit = 640 * MIB; limit < 64 * GIB; limit += limit / 7) {
+        uint64_t sum = sum_of_limits(limit, 3, 0);
+        assert_true(sum + config_budget_bytes(&config) <= limit);
+        assert_true(sum_of_limits(limit, 5, 0) <= limit);
+        assert_true(limit < 2 * GIB || sum_of_limits(limit, 9, 3) <= limit);
+    }
+    assert_true(sum_of_limits(512 * MIB, 3, 0) <= 512 * MIB);
+    assert_true(sum_of_limits(GIB, 8, 0) <= GIB);
+    assert_true(sum_of_limits(GIB, 4, 3) <= GIB);
+    assert_int_equal(config_script_queue_bytes(&config), 64 * MIB);
+    assert_int_equal(config_large_result_bytes(&config), 81 * MIB);
+    assert_true(sum_of_limits(GIB, 16, 3) > GIB); /* The node warns. */
+}
+
 TEST(settings_beyond_the_memory_of_the_process_stay_valid) {
     const char *texts[] = {"max_memory = 4GiB\n" MINIMAL, "shard_cache = 256MiB\n" MINIMAL,
                            "script_memory = 1GiB\n" MINIMAL, "max_memory_inflight = 2GiB\n" MINIMAL,

@@ -11,10 +11,19 @@ static struct {
     uint64_t now_ms;
 } t;
 
+enum { LARGE_BYTES = 1000 };
+static int64_t charged[128]; /* by the first letter of the project */
+
+static void charge(void *data, struct slice project, enum memory_kind kind, int64_t bytes) {
+    (void)data;
+    assert_int_equal(kind, MEMORY_LARGE_RESULTS);
+    charged[project.data[0]] += bytes;
+}
+
 static int setup(void **state) {
     (void)state;
     memset(&t, 0, sizeof t);
-    t.outcomes = outcomes_new(2, KEEP_MS);
+    t.outcomes = outcomes_new(2, KEEP_MS, LARGE_BYTES, (struct memory_charger){.charge = charge});
     t.voters = (struct job_voters){{1, 2, 3}};
     return 0;
 }
@@ -123,12 +132,33 @@ static unsigned large_sequences(uint32_t node, uint64_t lowest) {
     return mask;
 }
 
+static void cache_large(const char *project, unsigned sequence, size_t size) {
+    static uint8_t data[2 * LARGE_BYTES];
+    const struct job_result result = {.request_id = {FAR, BOOT, sequence},
+                                      .result.data = {.data = data, .size = size}};
+    outcomes_cache_large(t.outcomes, 1, slice_of(project), &result, sequence);
+}
+
+TEST_WITH(the_largest_holder_loses_its_large_results, setup, teardown) {
+    cache_large("quiet", 0, 100);
+    for (unsigned i = 1; i <= 4; i++) {
+        cache_large("loud", i, 400);
+    }
+    assert_int_equal(large_sequences(FAR, 0), 1 | 8 | 16);
+    cache_large("new", 5, 200);
+    assert_int_equal(large_sequences(FAR, 0), 1 | 16 | 32);
+    cache_large("huge", 6, 900);
+    assert_int_equal(large_sequences(FAR, 0), 1 | 16 | 32);
+    assert_true(charged['q'] == 100 && charged['l'] == 400 && charged['n'] == 200);
+    outcomes_tick(t.outcomes, 2 * KEEP_MS);
+    assert_true(charged['q'] == 0 && charged['l'] == 0 && charged['n'] == 0 && charged['h'] == 0);
+    cache_large("huge", 7, 2 * LARGE_BYTES);
+    assert_int_equal(large_sequences(FAR, 0), 128);
+}
+
 TEST_WITH(large_results_are_limited_by_size_and_age, setup, teardown) {
-    static uint8_t data[OUTCOMES_LARGE_BYTES / 2];
     for (unsigned i = 0; i < 3; i++) {
-        const struct job_result result = {.request_id = {FAR, BOOT, i},
-                                          .result.data = {.data = data, .size = sizeof data}};
-        outcomes_cache_large(t.outcomes, 1, &result, i);
+        cache_large("project", i, LARGE_BYTES / 2);
     }
     assert_int_equal(large_sequences(FAR, 0), 2 | 4);
     assert_int_equal(large_sequences(FAR, 2), 4);

@@ -350,7 +350,7 @@ static int setup(void **state) {
     w.now_ms = 1000;
     w.free = 1;
     w.level = MACHINE_LEVEL_4;
-    const struct scripts_options options = {.now_ms = now_ms};
+    const struct scripts_options options = {.now_ms = now_ms, .queue_bytes = QUEUED_SCRIPTS_BYTES};
     w.scripts = scripts_new(&options);
     return 0;
 }
