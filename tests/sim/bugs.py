@@ -110,6 +110,10 @@ BUGS: dict[str, tuple[str, ...]] = {
     "merged-page-stays": (
         "a page that was merged into its sibling stays stored",
         "unit/tree", "node/tree/edit.c", "    tree_remove_node(tree, left);\n", ""),
+    "unowned-allocation": (
+        "a session allocates memory that the ledger does not count",
+        "integration/ledger_explains_the_heap", "node/connections/session_lifetime.c",
+        "mem_zalloc(1, sizeof *session);", "mem_zalloc(1, sizeof *session + 1024);"),
     "usage-added-twice": (
         "a repeated usage report is added again",
         "integration/a_shutdown_and_a_duplicate", "node/machine/exec/usage.c",

@@ -19,6 +19,7 @@ from harness.cluster import Options
 from harness.fixtures.metrics import page
 from harness.fixtures.rest import OK, Rest
 from harness.fixtures.splits import ask_for_split, shard_of
+from harness.lanes import Multiplexed
 from harness.resp import ReplyError
 from harness.server import end_with_parent
 from harness.wait import require, wait_for
@@ -26,7 +27,7 @@ from harness.wait import require, wait_for
 LIMIT = 1024 * MIB
 MAX_MEMORY = LIMIT // 2
 CLIENT_KINDS = "connections input large_input requests replies reply_backlog subscriptions".split()
-CLIENT_KINDS += ["tracking", "http"]
+CLIENT_KINDS += ["tracking", "scripts", "http"]
 
 
 class Sample:
@@ -73,6 +74,7 @@ class QuietProject(threading.Thread):
         self.test, self.nodes, self.login = test, nodes, login
         self.errors = []
         self.rounds = 0
+        self.slowest_s = 0.0
         self.done = threading.Event()
 
     def visit(self, node):
@@ -89,10 +91,12 @@ class QuietProject(threading.Thread):
 
     def run(self):
         for node in itertools.cycle(self.nodes):
+            began = time.monotonic()
             try:
                 self.visit(node)
             except Exception as error:
                 self.errors.append(f"node {node.id}: {error!r}")
+            self.slowest_s = max(self.slowest_s, time.monotonic() - began)
             self.rounds += 1
             if self.done.wait(0.03):
                 return
@@ -145,8 +149,9 @@ class Ledgers(ClusterTest):
         peak, files = (int(re.search(rf"{n}:\s*(\d+)", status)[1]) for n in ("VmHWM", "RssFile"))
         return (peak - files) << 10
 
-    def run_scenario(self, scenario, logins):
-        """Returns what went wrong."""
+    def run_scenario(self, scenario, logins, slack=32 * MIB, ledger_parts=4):
+        """Returns what went wrong. The heap may outgrow the ledger by `slack`, plus a part of the
+        ledger's growth for the overhead of the allocator."""
         nodes = self.cluster.nodes
         before = [Sample(node) for node in nodes]
         for node in nodes:
@@ -157,42 +162,43 @@ class Ledgers(ClusterTest):
         try:
             scenario.run(flood)
             during = settled_samples(nodes)
+            flood.close()
+            began = time.monotonic()
+            self.await_freed_clients()
+            freed_s = time.monotonic() - began
         finally:
             flood.close()
             errors = quiet.stop()
         problems = [f"the quiet project got {len(errors)} errors: {errors[0]}"] if errors else []
+        growths = []
         for node, old, new in zip(nodes, before, during, strict=True):
-            growth = new.unexplained - old.unexplained
-            if growth > 32 * MIB + max(new.ledger - old.ledger, 0) // 4:
-                problems.append(f"node {node.id}: {growth // MIB} MiB more have no owner")
+            growths.append(new.unexplained - old.unexplained)
+            if growths[-1] > slack + max(new.ledger - old.ledger, 0) // ledger_parts:
+                problems.append(f"node {node.id}: {growths[-1] // MIB} MiB more have no owner")
             if self.peak_bytes(node) > MAX_MEMORY * 1.1:
                 problems.append(f"node {node.id} used {self.peak_bytes(node) // MIB} MiB")
         self.report(
-            f"{scenario.name}: {flood.sessions} sessions, peak {self.peak_bytes(self.node) // MIB} "
-            f"MiB, ledger {during[0].ledger // MIB} MiB, unexplained "
-            f"{(during[0].unexplained - before[0].unexplained) / MIB:+.0f} MiB {problems or ''}"
+            f"{scenario.name}: {flood.sessions} sessions, "
+            f"peak {max(map(self.peak_bytes, nodes)) // MIB} MiB, "
+            f"ledger {during[0].ledger // MIB} MiB, "
+            f"unexplained {max(each.unexplained for each in before) // MIB}"
+            f"{max(growths) / MIB:+.0f} MiB, slowest visit {quiet.slowest_s:.1f} s, "
+            f"freed in {freed_s:.0f} s {problems or ''}"
         )
-        self.await_freed_clients()
         return problems
 
     def await_freed_clients(self):
-        """The node completes the requests of closed sessions, which can be gigabytes of reads."""
-
-        def in_flight():
-            return Sample(self.node).kinds.get("requests", 0)
-
         def is_freed():
             sample = Sample(self.node)
-            require(sample.clients - sample.kinds.get("requests", 0) < 2 * MIB, sample.kinds)
+            require(sample.clients < 2 * MIB, sample.kinds)
+            require(sample.kinds.get("requests", 0) < 10_000, sample.kinds)
             return True
 
-        wait_for(is_freed, "the sessions' memory to be freed", 60)
-        while (left := in_flight()) > 10_000:
-            wait_for(lambda most=left * 0.9: in_flight() < most, "requests to complete", 60, 0.5)
+        wait_for(is_freed, "the clients' memory to be freed", 60, 0.2)
 
     def await_released_sessions(self):
         for node in self.cluster.nodes:
-            wait_for(lambda n=node: Sample(n).kinds["once"] < 10_000, "the sessions to end", 60)
+            wait_for(lambda n=node: Sample(n).kinds.get("once", 0) < 10_000, "the sessions to end", 60)
 
 
 class GeneratedHoldingsTest(Ledgers):
@@ -248,6 +254,52 @@ class OwnerTest(Ledgers):
         with self.node.client(credentials=self.quiet) as client:
             self.assertNotIn(b"loud", client.call("INFO", "everything"))
 
+    @long
+    def test_the_ledger_explains_the_heap_of_sessions(self):
+        """Nothing is replicated here, so the bound is closer than that of the generated test."""
+        self.start(1)
+        logins = self.create("loud", 1)
+        (scenario,) = (s for s in scenarios() if s.name == "connections/lanes/small/1")
+        self.assertEqual(self.run_scenario(scenario, logins, 4 * MIB, ledger_parts=8), [])
+
+    @long
+    def test_a_deletion_closes_the_sessions_that_hold_memory(self):
+        """The name is reused at once, and the sessions of the new project must survive."""
+        self.start(1)
+        unfinished = ("MULTI",), ("SET", "k", bytes(200_000))
+        (old,) = self.create("reused", 1)
+        host = self.enterContext(Multiplexed(self.node.port))
+        idle, connection = (self.enterContext(self.node.client(credentials=old)) for _ in "12")
+        closed = [connection, host.lane(old[0], "TOKEN", old[1])]
+        kept = [host.lane(self.quiet[0], "TOKEN", self.quiet[1])]
+        for client in closed + kept:
+            self.assertEqual(client.pipeline(unfinished), ["OK", "QUEUED"])
+        self.delete([old])
+        (new,) = self.create("reused", 1)
+        kept += [self.enterContext(self.node.client(credentials=new))]
+        kept += [host.lane(new[0], "TOKEN", new[1])]
+        for client in kept[1:]:
+            self.assertEqual(client.pipeline(unfinished), ["OK", "QUEUED"])
+        for client in closed:
+            self.assertRegex(str(client.read(raise_errors=False)), "^NOAUTH closed: the project was deleted")
+        wait_for(lambda: Sample(self.node).holders[new[0]] < 3 * 200_000, "the release")
+        for client in kept:
+            self.assertEqual(client.call("EXEC"), ["OK"])
+        self.assertEqual(idle.call("AUTH", *new), "OK")
+
+    @long
+    def test_queued_scripts_are_charged_and_spare_a_small_project(self):
+        """Each loud project is admitted while it holds nothing, so together they fill the queue."""
+        self.start(1)
+        for login in self.create("loud", 6):
+            client = self.enterContext(self.node.client(credentials=login))
+            client.send("EVAL", "while true do end", 0, bytes(15 * MIB))
+        wait_for(lambda: Sample(self.node).kinds["scripts"] > 64 * MIB, "the queue to fill")
+        self.assertGreater(max(Sample(self.node).holders.values()), 29 * MIB)
+        with self.node.client(credentials=self.quiet, timeout_s=60) as client:
+            (reply,) = client.pipeline([("EVAL", "return 1", 0)])
+        self.assertNotIn("too many scripts", str(reply))
+
     def test_a_transaction_cannot_build_far_beyond_its_quota(self):
         self.start(1)
         (login,) = self.create("small", 1)
@@ -287,6 +339,17 @@ class OwnerTest(Ledgers):
                     report += [("BITOP", "AND", "both", day, first), ("BITCOUNT", "both")]
             replies = client.pipeline([("MULTI",), *report, ("EXEC",)])[-1]
         self.assertEqual(replies, [1_250_001, 1] * 465)
+
+    @long
+    def test_an_operator_can_raise_the_work_limit(self):
+        self.start(1)
+        login = "shop", self.node.call("PROJECT", "CREATE", "shop", "TOKEN", "READWRITE").decode()
+        report = [("MULTI",), *[("BITCOUNT", "days")] * 700, ("EXEC",)]
+        with self.node.client(credentials=login, timeout_s=120) as client:
+            client.call("SETBIT", "days", 8 * 15 * MIB, 1)
+            self.assertIn("max_work", str(client.pipeline(report)[-1]))
+            self.node.call("PROJECT", "SET-LIMITS", "shop", "WORK", 2**28)
+            self.assertEqual(client.pipeline(report)[-1], [1] * 700)
 
 
 class OrdinaryLoadTest(Ledgers):
