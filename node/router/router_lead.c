@@ -398,7 +398,32 @@ struct forwarded_read {
     struct route *route;
     uint64_t node;
     struct forward attempt; /* Its command is no longer valid. */
+    size_t charged_bytes;
+    struct buffer owner; /* a copy, because a job can take over the command */
 };
+
+/* router_result_bytes() estimates the small commands, which saves them the lookup of an account. */
+static void charge_forwarded_read(struct forwarded_read *read, struct slice command) {
+    enum { SMALL_COMMAND_BYTES = 1024 };
+    if (command.size > SMALL_COMMAND_BYTES) {
+        buffer_append_slice(&read->owner, command_project(command));
+        read->charged_bytes = command.size;
+        memory_charger_add(&read->route->router->options.charger, buffer_slice(&read->owner),
+                           MEMORY_FORWARDED, (int64_t)read->charged_bytes);
+    }
+}
+
+static void free_forwarded_read(struct forwarded_read *read) {
+    struct router *router = read->route->router;
+    if (read->charged_bytes > 0) {
+        memory_charger_add(&router->options.charger, buffer_slice(&read->owner), MEMORY_FORWARDED,
+                           -(int64_t)read->charged_bytes);
+        buffer_free(&read->owner);
+    }
+    router->forwarded_reads--;
+    buffer_free(&read->op.command);
+    mem_free(read);
+}
 
 static void forwarded_read_done(struct op *op, struct result *result) {
     struct forwarded_read *read = op->data;
@@ -414,9 +439,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
     reply.result = *result;
     reply.owner = result;
     send_reply(read->route, read->node, &reply);
-    read->route->router->forwarded_reads--;
-    buffer_free(&op->command);
-    mem_free(read);
+    free_forwarded_read(read);
 }
 
 static void refuse_forwarded_read(struct op *op) {
@@ -424,9 +447,7 @@ static void refuse_forwarded_read(struct op *op) {
     list_remove(&op->submission.link);
     list_remove(&op->link);
     lead_refuse(read->route, read->node, &read->attempt);
-    read->route->router->forwarded_reads--;
-    buffer_free(&op->command);
-    mem_free(read);
+    free_forwarded_read(read);
 }
 
 /* The gateway would resend a slow read, and so multiply its cost. */
@@ -461,6 +482,7 @@ static struct op *new_forwarded_read(struct route *route, uint64_t from,
     op->deadline_ms = op->routing.sent_ms + router->options.request_timeout_ms;
     list_push(&router->forwarded, &op->submission.link);
     buffer_append_slice(&op->command, forward->command);
+    charge_forwarded_read(read, forward->command);
     router->forwarded_reads++;
     return op;
 }

@@ -78,7 +78,7 @@ static void drop(struct outcomes *outcomes, struct block *block) {
 static void charge_large(struct outcomes *outcomes, const struct large_result *large, int sign) {
     int64_t bytes = sign * (int64_t)large->kept.result.data.size;
     outcomes->large_bytes += (uint64_t)bytes;
-    memory_charger_add(&outcomes->charger, large->project, MEMORY_LARGE_RESULTS, bytes);
+    memory_charger_add(&outcomes->charger, large->project, MEMORY_FORWARDED, bytes);
 }
 
 static void drop_large(struct outcomes *outcomes, struct large_result *large) {

@@ -27,7 +27,7 @@ from harness.wait import require, wait_for
 LIMIT = 1024 * MIB
 MAX_MEMORY = LIMIT // 2
 CLIENT_KINDS = "connections input large_input requests replies reply_backlog subscriptions".split()
-CLIENT_KINDS += ["tracking", "scripts", "http"]
+CLIENT_KINDS += ["tracking", "scripts", "forwarded", "http"]
 
 
 class Sample:
@@ -260,7 +260,7 @@ class OwnerTest(Ledgers):
         self.start(1)
         logins = self.create("loud", 1)
         (scenario,) = (s for s in scenarios() if s.name == "connections/lanes/small/1")
-        self.assertEqual(self.run_scenario(scenario, logins, 4 * MIB, ledger_parts=8), [])
+        self.assertEqual(self.run_scenario(scenario, logins, 8 * MIB, ledger_parts=8), [])
 
     @long
     def test_a_deletion_closes_the_sessions_that_hold_memory(self):

@@ -16,7 +16,7 @@ static int64_t charged[128]; /* by the first letter of the project */
 
 static void charge(void *data, struct slice project, enum memory_kind kind, int64_t bytes) {
     (void)data;
-    assert_int_equal(kind, MEMORY_LARGE_RESULTS);
+    assert_int_equal(kind, MEMORY_FORWARDED);
     charged[project.data[0]] += bytes;
 }
 
