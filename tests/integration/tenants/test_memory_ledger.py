@@ -198,7 +198,7 @@ class Ledgers(ClusterTest):
 
     def await_released_sessions(self):
         for node in self.cluster.nodes:
-            wait_for(lambda n=node: Sample(n).kinds.get("once", 0) < 10_000, "the sessions to end", 60)
+            wait_for(lambda n=node: Sample(n).kinds.get("once", 0) < 10_000, "the release", 60)
 
 
 class GeneratedHoldingsTest(Ledgers):
@@ -281,7 +281,8 @@ class OwnerTest(Ledgers):
         for client in kept[1:]:
             self.assertEqual(client.pipeline(unfinished), ["OK", "QUEUED"])
         for client in closed:
-            self.assertRegex(str(client.read(raise_errors=False)), "^NOAUTH closed: the project was deleted")
+            error = client.read(raise_errors=False)
+            self.assertEqual(str(error), "NOAUTH closed: the project was deleted")
         wait_for(lambda: Sample(self.node).holders[new[0]] < 3 * 200_000, "the release")
         for client in kept:
             self.assertEqual(client.call("EXEC"), ["OK"])
