@@ -153,7 +153,7 @@ class Ledgers(ClusterTest):
         """Returns what went wrong. The heap may outgrow the ledger by `slack`, plus a part of the
         ledger's growth for the overhead of the allocator."""
         nodes = self.cluster.nodes
-        before = [Sample(node) for node in nodes]
+        before = settled_samples(nodes)
         for node in nodes:
             Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")  # resets VmHWM
         quiet = QuietProject(self, nodes, self.quiet)
@@ -181,7 +181,7 @@ class Ledgers(ClusterTest):
             f"{scenario.name}: {flood.sessions} sessions, "
             f"peak {max(map(self.peak_bytes, nodes)) // MIB} MiB, "
             f"ledger {during[0].ledger // MIB} MiB, "
-            f"unexplained {max(each.unexplained for each in before) // MIB}"
+            f"unexplained {[each.unexplained // MIB for each in before]} "
             f"{max(growths) / MIB:+.0f} MiB, slowest visit {quiet.slowest_s:.1f} s, "
             f"freed in {freed_s:.0f} s {problems or ''}"
         )
