@@ -305,14 +305,19 @@ TEST(fibers_get_permits_in_order_until_they_are_canceled) {
 
 TEST(a_cached_login_matches_only_the_same_attempt) {
     struct login_cache *cache = login_cache_new();
-    const struct login_attempt good = {"10.0.0.1:1", slice_of("admin"), slice_of("secret"), 1, 5};
-    struct login_attempt others[] = {good, good, good, good, good};
+    const struct login_attempt good = {.peer = "10.0.0.1:1",
+                                       .user = slice_of("admin"),
+                                       .secret = slice_of("secret"),
+                                       .generation = 1,
+                                       .now_ms = 5};
+    struct login_attempt others[] = {good, good, good, good, good, good};
     struct identity who = {.role = ROLE_ADMIN};
     others[0].peer = "10.0.0.2:1";
     others[1].user = slice_of("service");
     others[2].generation++;
     others[3].now_ms += LOGIN_CACHE_MS;
-    others[4].secret = slice_of("guess");
+    others[4].omits_user = true;
+    others[5].secret = slice_of("guess");
     login_cache_add(cache, &good, &who);
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         assert_true(login_cache_find(cache, &good, &who));
