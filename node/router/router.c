@@ -554,6 +554,7 @@ void router_free(struct router *router) {
         mem_free(route->lead.gathered.remotes);
         buffer_free(&route->lead.batch);
         buffer_free(&route->scripts.lost);
+        script_order_free(&route->forwarding.script_order);
     }
     list_splice_tail(&router->ops, &router->forwarded);
     LIST_DRAIN(struct op, op, &router->ops, submission.link) {

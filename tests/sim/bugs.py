@@ -658,6 +658,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a pipelined read keeps a result that is older than that of the read before it",
         "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/replies/read_order.c",
         "slot->op.run.seen_index < least->index", "slot->op.run.seen_index == 0"),
+    "script-resent-late": (
+        "a script whose refusal was lost is resent after a later script of its client has run",
+        "scenario/keeps_the_order_of_scripts", "node/router/outcomes/script_order.c",
+        "    if (op == oldest) {", "    if (op->routing.sequence >= oldest->routing.sequence) {"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
         "scenario/counts_as_age", "node/router/router_remote.c",

@@ -24,13 +24,26 @@ static void note_answered(struct route *route, const struct op *op) {
     }
 }
 
+/* A script that wrote nothing counts too, because its client has seen the project's state. */
+static void note_script_result(struct route *route, const struct op *op,
+                               const struct result *result) {
+    bool may_have_run = result->kind != RESULT_ERROR || result->code == ERROR_UNCERTAIN;
+    if (op->submission.is_script && op_may_be_applied(op) && may_have_run) {
+        script_order_note_run(&route->forwarding.script_order, &route->inflight, op);
+    }
+}
+
 /* Whether resending the write would apply it after later ones. The write has then reached the
  * leader, and was not refused, because the rest of its series would have been refused too. So it
- * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
- * which overtake each other at the leader, or for writes that the leader has held. */
+ * failed for lack of space or memory, and that reply was lost. Other projects overtake scripts and
+ * held writes at the leader, so this does not hold for those. A held write cannot fail in that way,
+ * and script_order.h covers scripts. */
 static bool failure_reply_was_lost(const struct route *route, const struct op *op) {
-    return op->is_write && !op->submission.is_script && !op->routing.is_held &&
-           op->routing.state == OP_FORWARDED && op->routing.sequence < route->forwarding.answered;
+    if (op->submission.is_script) {
+        return script_order_is_overtaken(route->forwarding.script_order, op);
+    }
+    return op->is_write && !op->routing.is_held && op->routing.state == OP_FORWARDED &&
+           op->routing.sequence < route->forwarding.answered;
 }
 
 static void fail_lost(struct route *route, struct op *op) {
@@ -39,6 +52,10 @@ static void fail_lost(struct route *route, struct op *op) {
     } else if (command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT)) {
         /* A grant is usually denied for other reasons, and ERROR_NOSPACE would fail its write. */
         router_fail(route->router, op, ERROR_BUSY, "the leader did not accept the grant");
+    } else if (op->submission.is_script) {
+        router_fail(route->router, op, ERROR_BUSY,
+                    "the leader's reply was lost, and a later script of this connection has "
+                    "already run; this attempt had no effect; try again");
     } else {
         router_fail(route->router, op, ERROR_NOSPACE,
                     "this shard's leader is out of memory, or most of its replicas are out of disk "
@@ -96,6 +113,7 @@ void router_settle_write(struct route *route, struct job_result *result) {
     struct op *op = router_find(router, result->request_id.sequence);
     if (op != NULL && op->shard == route->number && op->is_write) {
         note_answered(router_route_of(router, op), op);
+        note_script_result(router_route_of(router, op), op, &result->result);
         op->run.seen_index = result->index;
         router_finish(router, op, &result->result);
     }
@@ -369,6 +387,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
+    note_script_result(route, op, &reply->result);
     op->run.seen_index = is_result ? reply->index : 0;
     router_finish(router, op, &reply->result);
     router_drain(route);

@@ -3,6 +3,7 @@
 
 #include "node/router/forward.h"
 #include "node/router/op.h"
+#include "node/router/outcomes/script_order.h"
 #include "node/worker/jobs.h"
 
 struct route;
@@ -18,6 +19,7 @@ struct route_forwarding {
     uint64_t fence_sent_ms;
     uint64_t last_applied_fence; /* the latest fence that the leader has reported as applied */
     uint64_t recall_after_ms;    /* see router_recall.c */
+    struct script_order *script_order;
 };
 
 /* Sends a fence after operations whose replies are overdue. */

@@ -258,6 +258,40 @@ SCENARIO(a_lost_refusal_keeps_the_order) {
     EXPECT_ANSWER("second", gateway->id, "GET key");
 }
 
+/* Sends a script whose -NOSPACE is lost, and returns its connection. */
+static struct conn *lose_refusal_of_script(void) {
+    bootstrap_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct conn *conn = conn_open(other_node(leader->id, 0)->id);
+    EXPECT_OF("1", conn, "EVAL add 1 n 1");
+    EXPECT_OF("1", conn, "EVAL tell 1 n");
+    refuse_growth(leader, true);
+    lose_messages(is_reply);
+    conn_send(conn, "EVAL add 1 n 10");
+    run_for_ms(50);
+    refuse_growth(leader, false);
+    lose_messages(NULL);
+    EXPECT(conn_unread_replies(conn) == 0);
+    return conn;
+}
+
+/* The later script writes for odd seeds, and only reads for even ones. */
+SCENARIO_SEEDS(a_lost_refusal_keeps_the_order_of_scripts, 2) {
+    bool writes = scenario_seed() % 2 == 1;
+    struct conn *conn = lose_refusal_of_script();
+    conn_send(conn, writes ? "EVAL add 1 n 100" : "EVAL tell 1 n");
+    EXPECT(text_starts_with(conn_next_reply(conn), "BUSY"));
+    EXPECT_NEXT(writes ? "101" : "1", conn);
+    EXPECT_OF(writes ? "101" : "1", conn, "GET n");
+}
+
+SCENARIO(a_script_is_resent_after_those_of_other_clients) {
+    struct conn *conn = lose_refusal_of_script();
+    EXPECT_ANSWER("101", other_node(leader_of(0)->id, 0)->id, "EVAL add 1 n 100");
+    EXPECT_NEXT("111", conn);
+}
+
 static bool is_forward(unsigned from, unsigned to, const struct peer_message *message) {
     (void)from;
     (void)to;
