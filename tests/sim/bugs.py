@@ -289,6 +289,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a plan offers to empty a child whose projects an older replica of its parent has",
         "scenario/older_replica_of_its_ancestor", "node/cluster/recovery/controller.c",
         "is_intact(own) && own->replica.applied < split->index", "own->replica.applied == 0"),
+    "recovery-forgets-level": (
+        "a survivor that has restarted ignores the feature level in its log",
+        "scenario/finds_the_level_in_the_log", "node/cluster/recovery/log_scanner.c",
+        "    return scanner->level;", "    return scanner->level * 0;"),
     "recovery-revives-split": (
         "a node learns a split from a backup, although an earlier recovery has abandoned it",
         "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",

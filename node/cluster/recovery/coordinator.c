@@ -5,7 +5,6 @@
 
 #include "base/mem.h"
 #include "node/cluster/recovery/controller.h"
-#include "node/cluster/recovery/executor.h"
 #include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/router/forward.h"
@@ -453,15 +452,17 @@ static void write_status(const struct coordinator *coordinator, struct buffer *o
 /* Any shard's level proves that the upgrade was finalized, and so does an earlier recovery. */
 static bool has_level(const struct coordinator *coordinator) {
     return fences_list(coordinator->fences)->cluster_id != 0 ||
-           executor_known_level(coordinator->shards) >= MACHINE_LEVEL_4;
+           participant_has_level(coordinator->participant, MACHINE_LEVEL_4);
 }
 
-/* The level may be unknown until shard 0 has been repaired. */
+/* The level may be unknown until the logs have been scanned, or until shard 0 has been repaired.
+ * decide() then checks it. */
 static enum error_code check_ready(const struct coordinator *coordinator, struct error *error) {
     if (!participant_has_data(coordinator->participant) || coordinator->local->is_stopping) {
         return REFUSE(error, REASON_NOT_JOINED);
     }
-    if (!has_level(coordinator) && !group_awaits_rebuild(shards_group(coordinator->shards, 0))) {
+    if (participant_scan_logs(coordinator->participant) && !has_level(coordinator) &&
+        !group_awaits_rebuild(shards_group(coordinator->shards, 0))) {
         return REFUSE(error, REASON_RECOVERY_NEEDS_LEVEL, .level = MACHINE_LEVEL_4);
     }
     if (coordinator->obstacle.code == ERROR_NOSPACE) {

@@ -15,6 +15,7 @@ struct log_scanner {
     bool is_reading;
     unsigned reading_shard;
     uint64_t warned_ms;
+    uint64_t level;
     struct log_position scanned[LIMIT_SHARDS]; /* the last entry that was examined */
     unsigned n_reading;
     uint64_t suspect_until[LIMIT_SHARDS];      /* A read of the entries before it has failed. */
@@ -35,6 +36,10 @@ static struct log_position position_at(const struct log *log, unsigned shard, ui
     enum log_entry_kind kind;
     return log_lookup(log, shard, index, &position.term, &kind) ? position
                                                                 : (struct log_position){0};
+}
+
+uint64_t log_scanner_level(const struct log_scanner *scanner) {
+    return scanner->level;
 }
 
 bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,
@@ -71,6 +76,8 @@ static void examine(struct log_scanner *scanner, unsigned shard, uint64_t index,
     if (entry.kind == LOG_ENTRY_COMMAND && !scanner->local->is_stopping) {
         machine_merge_listed_splits(payload_slice(entry.payload), &listed);
         splitter_learn(scanner->splitter, &listed);
+        uint64_t level = machine_entry_level(payload_slice(entry.payload));
+        scanner->level = level > scanner->level ? level : scanner->level;
     }
     scanner->scanned[shard] = (struct log_position){index, entry.term};
     slot_map_free(&listed);

@@ -3,7 +3,9 @@
  * A recovery applies those entries. If one of them revealed a split only then, the child would own
  * slots although the plan had not taken their projects from the parent. An entry lists only splits
  * that its proposer knew as facts, so the list is true even if the entry is never committed.
- * Event loop only. */
+ *
+ * The scan also finds the feature level, because a node that restarts without a quorum cannot apply
+ * the entries since its last flush. Event loop only. */
 #pragma once
 
 #include "node/cluster/split/splitter.h"
@@ -16,6 +18,9 @@ struct log_scanner *log_scanner_new(const struct local_node *local, struct shard
 /* Returns true if the node knows every split that its logs mention. Otherwise the scan continues in
  * the background. */
 bool log_scanner_catch_up(struct log_scanner *scanner);
+/* Returns the highest feature level that the scanned entries enable, or 0. A leader proposes a
+ * level only if all members support it. */
+uint64_t log_scanner_level(const struct log_scanner *scanner);
 /* Returns true if the scan has found a corrupt record that the replica has yet to apply, and sets
  * *last to the entry before it. A recovery applies the log only that far. */
 bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,

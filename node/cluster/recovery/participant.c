@@ -62,6 +62,15 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
     return participant;
 }
 
+bool participant_scan_logs(struct participant *participant) {
+    return log_scanner_catch_up(participant->scanner);
+}
+
+bool participant_has_level(const struct participant *participant, unsigned level) {
+    return executor_known_level(participant->shards) >= level ||
+           log_scanner_level(participant->scanner) >= level;
+}
+
 void participant_free(struct participant *participant) {
     executor_free(participant->executor);
     mem_free(participant->verifier);

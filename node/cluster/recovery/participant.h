@@ -23,6 +23,10 @@ struct inventory *participant_answer(struct participant *participant, const stru
 /* Handles PEER_MESSAGE_SURVEY. Returns false if the message is malformed. */
 bool participant_receive(struct participant *participant, uint64_t from, struct slice header);
 bool participant_has_data(const struct participant *participant);
+/* Returns false while the scan of the logs continues. It ends before this node answers a survey. */
+bool participant_scan_logs(struct participant *participant);
+/* Whether a replica of this node has the feature level, or a scanned log entry enables it. */
+bool participant_has_level(const struct participant *participant, unsigned level);
 /* CLUSTER RECOVER PROJECTS. */
 enum error_code participant_list_projects(struct participant *participant,
                                           const struct recover_request *request, struct buffer *out,

@@ -158,6 +158,26 @@ void machine_merge_listed_splits(struct slice payload, struct slot_map *slots) {
     }
 }
 
+uint64_t machine_entry_level(struct slice payload) {
+    struct command_batch batch;
+    uint64_t level = 0;
+    if (command_batch_decode(payload, &batch, NULL) != ERROR_NONE) {
+        return 0;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        struct slice bytes = command_batch_next_bytes(&batch);
+        struct command command;
+        if (command_is(bytes, COMMAND_RAISE_LEVEL) &&
+            command_decode(bytes, &command, NULL) == ERROR_NONE) {
+            struct reader args = reader_make(command.args);
+            struct reader number = reader_make(command_next_arg(&args));
+            uint64_t enabled = reader_u64(&number);
+            level = enabled > level ? enabled : level;
+        }
+    }
+    return level;
+}
+
 /* Returns SQLite's result code. The caller closes the database in any case. */
 static int open_query(struct database *database, const char *path, const char *sql,
                       sqlite3_stmt **query) {

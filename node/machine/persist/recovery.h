@@ -46,6 +46,8 @@ enum error_code machine_build_recovered(const struct machine_options *options, b
 /* Merges the lists of splits that a log entry's commands carry into `slots`. The new split of a
  * SPLIT command counts as planned. An invalid command is ignored. */
 void machine_merge_listed_splits(struct slice payload, struct slot_map *slots);
+/* Returns the highest feature level that a log entry's commands enable, or 0. */
+uint64_t machine_entry_level(struct slice payload);
 
 /* These two read a database, which may be in use, as of its last flush and without verifying it.
  * The first sets only the applied index and term, the clock, the number of keys, and the index of

@@ -132,16 +132,20 @@ static bool is_accepted(const char *change, unsigned id) {
     return text_starts_with(call_node(some_survivor(), "CLUSTER %s %u", change, id), "OK");
 }
 
-/* A node that restarts without a quorum knows only the feature level that it has flushed. */
+/* A node that restarts without a quorum applies no entry, so its state would otherwise be empty. */
 static void flush_root(void *data) {
     shard_flush(shards_get(((struct node *)data)->server->shards, 0));
+}
+
+void loss_use_checks(void) {
+    splits_forget();
+    uv_loop_observer = check_node;
 }
 
 void loss_start(struct cluster_options options) {
     bootstrap_cluster(options);
     settle_levels();
-    splits_forget();
-    uv_loop_observer = check_node;
+    loss_use_checks();
     EACH_NODE(id) {
         struct node *node = cluster_node(id);
         if (!node->member) {

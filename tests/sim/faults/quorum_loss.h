@@ -7,6 +7,8 @@
 
 enum { LOSS_PROJECTS = 8 };
 
+/* Switches to the checks above. loss_start() does this too. */
+void loss_use_checks(void);
 /* Starts a cluster. The nodes after the initial members become read replicas. */
 void loss_start(struct cluster_options options);
 /* Increments a counter in every project, and waits until all replicas have it. */

@@ -96,6 +96,25 @@ SCENARIO(quorum_loss_recovery_needs_level_4) {
     EXPECT(has(call_node(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
 }
 
+/* The survivor restarts before its first flush, and cannot apply its log without a quorum. */
+SCENARIO(quorum_loss_recovery_finds_the_level_in_the_log) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    loss_use_checks();
+    EXPECT_ANSWER("OK", 1, "SET key value");
+    run_for_ms(200);
+    for (unsigned id = 1; id <= 3; id++) {
+        node_kill(cluster_node(id), false);
+    }
+    struct node *survivor = cluster_node(1);
+    node_start(survivor);
+    run_for_ms(3000);
+    EXPECT(shards_get(survivor->server->shards, 0)->state.level < MACHINE_LEVEL_4);
+    EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
+    EXPECT_ANSWER("value", 1, "GET key");
+}
+
 static bool loses_entries_for_node_1(unsigned from, unsigned to,
                                      const struct peer_message *message) {
     (void)from;
