@@ -293,6 +293,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a survivor that has restarted ignores the feature level in its log",
         "scenario/finds_the_level_in_the_log", "node/cluster/recovery/log_scanner.c",
         "    return scanner->level;", "    return scanner->level * 0;"),
+    "recovery-replays-corrupt-record": (
+        "a plan replays a log on top of a copy from before a corrupt record",
+        "scenario/replays_no_corrupt_record", "node/cluster/recovery/log_scanner.c",
+        "scanner->scans_all[shard] ? 0 : applied_index", "false ? 0 : applied_index"),
     "recovery-revives-split": (
         "a node learns a split from a backup, although an earlier recovery has abandoned it",
         "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",

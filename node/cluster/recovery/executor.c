@@ -402,7 +402,7 @@ static void await_snapshot(struct task *task, uint32_t from, uint64_t min_index,
 static void run_replay(struct task *task, bool has_coordinator) {
     const struct shard *replica = replica_of(task);
     if (replica->recovery.step == RECOVERY_AWAITING_BASE) {
-        uint64_t first = log_state(shards_log(task->executor->shards), task->step.shard).first;
+        uint64_t first = log_scanner_replay_start(task->executor->scanner, task->step.shard);
         await_snapshot(task, task->step.base_node, first - 1, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_NONE && shard_is_quarantined(replica)) {
         fail_halted(task, "the log could not be replayed on top of the copy");

@@ -19,7 +19,9 @@ struct log_scanner {
     struct log_position scanned[LIMIT_SHARDS]; /* the last entry that was examined */
     unsigned n_reading;
     uint64_t suspect_until[LIMIT_SHARDS];      /* A read of the entries before it has failed. */
-    struct log_position corrupt[LIMIT_SHARDS]; /* the entry at which the scan has stopped */
+    struct log_position corrupt[LIMIT_SHARDS]; /* the first unapplied entry that is corrupt */
+    struct log_position last_corrupt[LIMIT_SHARDS];
+    bool scans_all[LIMIT_SHARDS]; /* includes applied entries, and continues after corrupt ones */
 };
 
 struct log_scanner *log_scanner_new(const struct local_node *local, struct shards *shards,
@@ -57,11 +59,23 @@ bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,
     return true;
 }
 
+uint64_t log_scanner_replay_start(const struct log_scanner *scanner, unsigned shard) {
+    const struct log *log = shards_log(scanner->shards);
+    const struct log_position corrupt = scanner->last_corrupt[shard];
+    bool is_damaged =
+        corrupt.index > 0 && position_at(log, shard, corrupt.index).term == corrupt.term;
+    return is_damaged ? corrupt.index + 1 : log_state(log, shard).first;
+}
+
+static uint64_t applied_index(const struct log_scanner *scanner, unsigned shard) {
+    return shards_get(scanner->shards, shard)->state.applied_index;
+}
+
 /* The scan starts again if a new leader has replaced the entries that it has examined. */
 static uint64_t next_index(const struct log_scanner *scanner, unsigned shard) {
     const struct log *log = shards_log(scanner->shards);
     const struct log_position scanned = scanner->scanned[shard];
-    uint64_t known = shards_get(scanner->shards, shard)->state.applied_index;
+    uint64_t known = scanner->scans_all[shard] ? 0 : applied_index(scanner, shard);
     if (scanned.index > known && position_at(log, shard, scanned.index).term == scanned.term) {
         known = scanned.index;
     }
@@ -73,7 +87,8 @@ static uint64_t next_index(const struct log_scanner *scanner, unsigned shard) {
 static void examine(struct log_scanner *scanner, unsigned shard, uint64_t index,
                     struct log_entry entry) {
     struct slot_map listed = {.n_bootstrap_shards = scanner->local->config->shards};
-    if (entry.kind == LOG_ENTRY_COMMAND && !scanner->local->is_stopping) {
+    if (entry.kind == LOG_ENTRY_COMMAND && index > applied_index(scanner, shard) &&
+        !scanner->local->is_stopping) {
         machine_merge_listed_splits(payload_slice(entry.payload), &listed);
         splitter_learn(scanner->splitter, &listed);
         uint64_t level = machine_entry_level(payload_slice(entry.payload));
@@ -84,10 +99,26 @@ static void examine(struct log_scanner *scanner, unsigned shard, uint64_t index,
     payload_unref(entry.payload);
 }
 
+static void note_corrupt(struct log_scanner *scanner, unsigned shard, uint64_t index) {
+    const struct log_position corrupt = position_at(shards_log(scanner->shards), shard, index);
+    struct log_position last;
+    if (index > applied_index(scanner, shard) &&
+        (!log_scanner_find_damage(scanner, shard, &last) || index <= last.index)) {
+        scanner->corrupt[shard] = corrupt;
+    }
+    if (index >= log_scanner_replay_start(scanner, shard)) {
+        scanner->last_corrupt[shard] = corrupt;
+    }
+    if (scanner->scans_all[shard]) {
+        scanner->scanned[shard] = corrupt;
+    }
+    say_warn("ignoring the unreadable part of a log", "shard=%u index=%" PRIu64 " detail=%s", shard,
+             index, "the log is corrupt; replace this node after the recovery");
+}
+
 static void on_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
                     unsigned n) {
     struct log_scanner *scanner = data;
-    const struct log *log = shards_log(scanner->shards);
     unsigned shard = scanner->reading_shard;
     scanner->is_reading = false;
     for (unsigned i = 0; i < n; i++) {
@@ -97,9 +128,7 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
     if (code == ERROR_CORRUPT && scanner->n_reading > 1) {
         scanner->suspect_until[shard] = first + scanner->n_reading;
     } else if (code == ERROR_CORRUPT) {
-        say_warn("ignoring the unreadable end of a log", "shard=%u index=%" PRIu64 " detail=%s",
-                 shard, first, "the log is corrupt; replace this node after the recovery");
-        scanner->corrupt[shard] = position_at(log, shard, first);
+        note_corrupt(scanner, shard, first);
     }
     /* The error may be temporary, and the entries may list a split, so the next survey retries. */
     if (code == ERROR_IO && local_log_is_due(&scanner->warned_ms, WARN_EVERY_MS)) {
@@ -115,9 +144,14 @@ static void on_read(void *data, enum error_code code, uint64_t first, struct log
 /* New entries are cached, so the scan reaches the end even of a log that keeps growing. */
 static void scan_shard(struct log_scanner *scanner, unsigned shard) {
     struct log *log = shards_log(scanner->shards);
+    bool scans_all = shard_is_quarantined(shards_get(scanner->shards, shard));
+    if (scans_all != scanner->scans_all[shard]) {
+        scanner->scans_all[shard] = scans_all;
+        scanner->scanned[shard] = (struct log_position){0};
+    }
     uint64_t index = next_index(scanner, shard);
     struct log_position last = {.index = log_state(log, shard).last};
-    bool is_damaged = log_scanner_find_damage(scanner, shard, &last);
+    bool is_damaged = !scans_all && log_scanner_find_damage(scanner, shard, &last);
     uint64_t end = is_damaged ? scanner->corrupt[shard].index : last.index + 1;
     for (struct log_entry entry; index < end && log_cached(log, shard, index, &entry); index++) {
         examine(scanner, shard, index, entry);

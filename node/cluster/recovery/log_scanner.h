@@ -21,6 +21,9 @@ bool log_scanner_catch_up(struct log_scanner *scanner);
 /* Returns the highest feature level that the scanned entries enable, or 0. A leader proposes a
  * level only if all members support it. */
 uint64_t log_scanner_level(const struct log_scanner *scanner);
+/* Returns the first entry from which the log can be replayed on top of another copy. The scan
+ * covers the whole log of a quarantined replica, and this entry follows its last corrupt record. */
+uint64_t log_scanner_replay_start(const struct log_scanner *scanner, unsigned shard);
 /* Returns true if the scan has found a corrupt record that the replica has yet to apply, and sets
  * *last to the entry before it. A recovery applies the log only that far. */
 bool log_scanner_find_damage(const struct log_scanner *scanner, unsigned shard,

@@ -117,8 +117,9 @@ static void describe_staged(const struct participant *participant, unsigned shar
     mem_free(path);
     to->staged = copy_of(&state);
     to->staged_bytes = (uint64_t)file.st_size;
-    if (state.config_index > 0 && rescue_log_continues(shards_log(participant->shards), shard,
-                                                       state.applied_index, state.applied_term)) {
+    if (state.config_index > 0 && state.applied_index + 1 >= to->log_first &&
+        rescue_log_continues(shards_log(participant->shards), shard, state.applied_index,
+                             state.applied_term)) {
         to->checks |= CHECK_LOG_CONTINUES_STAGED;
     }
 }
@@ -152,7 +153,7 @@ static void describe_shard(const struct participant *participant, unsigned shard
     to->replica.last = group_last_position(replica->group);
     to->log_last = to->replica.last;
     (void)log_scanner_find_damage(participant->scanner, shard, &to->replica.last);
-    to->log_first = log_state(shards_log(participant->shards), shard).first;
+    to->log_first = log_scanner_replay_start(participant->scanner, shard);
     if ((to->flags & REPLICA_UNOPENED) != 0) {
         to->replica = (struct shard_copy){.applied = shard_rebuild_index(replica)};
     }

@@ -260,6 +260,21 @@ void loss_restart_stalled(void) {
     lose_messages(NULL);
 }
 
+void loss_corrupt_log_record(struct node *node, const char *value) {
+    const struct disk_names *names = &node->host->disk->names;
+    unsigned n_found = 0;
+    for (size_t i = 0; i < names->n; i++) {
+        struct inode *inode = names->items[i].inode;
+        const uint8_t *at =
+            inode->size > 0 ? memmem(inode_bytes(inode), inode->size, value, strlen(value)) : NULL;
+        if (at != NULL) {
+            inode_corrupt(inode, (uint64_t)(at - inode_bytes(inode)), 1);
+            n_found++;
+        }
+    }
+    EXPECT(n_found == 1);
+}
+
 /* A parent has the slots of its child until it applies the split. */
 static bool has_slot(struct shards *shards, unsigned slot) {
     const struct slot_map *slots = shards_slots(shards);

@@ -24,6 +24,8 @@ void loss_kill(uint64_t nodes);
 void loss_stall(uint64_t nodes, uint64_t shards);
 /* Restarts the stalled nodes, which then cannot tell which of those entries are committed. */
 void loss_restart_stalled(void);
+/* Flips a bit of a value that only the node's log contains. */
+void loss_corrupt_log_record(struct node *node, const char *value);
 /* Whether the survivors reach each other, and have noticed that the other nodes are gone. */
 bool loss_survivors_are_connected(void);
 /* Returns the reply to CLUSTER RECOVER PLAN once the node is no longer busy. */

@@ -257,22 +257,6 @@ SCENARIO(a_recovery_finds_a_split_at_the_end_of_a_long_log) {
 
 #define DAMAGED_VALUE "a-value-in-a-damaged-record"
 
-static void corrupt_log_record(struct node *node) {
-    const struct disk_names *names = &node->host->disk->names;
-    unsigned n_found = 0;
-    for (size_t i = 0; i < names->n; i++) {
-        struct inode *inode = names->items[i].inode;
-        const uint8_t *at = inode->size > 0 ? memmem(inode_bytes(inode), inode->size, DAMAGED_VALUE,
-                                                     strlen(DAMAGED_VALUE))
-                                            : NULL;
-        if (at != NULL) {
-            inode_corrupt(inode, (uint64_t)(at - inode_bytes(inode)), 1);
-            n_found++;
-        }
-    }
-    EXPECT(n_found == 1);
-}
-
 /* The record is damaged after the start, which would have found it. With seed 2, node 4 has an
  * intact log that is just as long. */
 SCENARIO_SEEDS(a_recovery_uses_a_log_only_up_to_a_corrupt_record, 2) {
@@ -287,7 +271,7 @@ SCENARIO_SEEDS(a_recovery_uses_a_log_only_up_to_a_corrupt_record, 2) {
     loss_kill(NODES_2_3);
     loss_restart_stalled();
     UNTIL(loss_survivors_are_connected());
-    corrupt_log_record(cluster_node(1));
+    loss_corrupt_log_record(cluster_node(1), DAMAGED_VALUE);
     const char *plan = loss_plan(1);
     EXPECT(planned_number(plan, 0, "node") == (has_other_copy ? 4 : 1));
     EXPECT((planned_number(plan, 0, "unused_log_index") == 0) == has_other_copy);
