@@ -24,7 +24,7 @@ static void note_answered(struct route *route, const struct op *op) {
     }
 }
 
-/* A script that wrote nothing counts too, because its client has seen the project's state. */
+/* Call this with the result of a log entry. A script that accesses any key has one. */
 static void note_script_result(struct route *route, const struct op *op,
                                const struct result *result) {
     bool may_have_run = result->kind != RESULT_ERROR || result->code == ERROR_UNCERTAIN;
@@ -387,7 +387,9 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
-    note_script_result(route, op, &reply->result);
+    if (is_result) {
+        note_script_result(route, op, &reply->result);
+    }
     op->run.seen_index = is_result ? reply->index : 0;
     router_finish(router, op, &reply->result);
     router_drain(route);

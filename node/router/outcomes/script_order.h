@@ -1,8 +1,8 @@
 /* Remembers which clients' scripts were answered while an earlier script was still in flight.
  *
- * The leader runs a project's scripts in order, but the log does not show those that it refused or
- * that wrote nothing. If such a reply is lost, the gateway must not resend the script after a later
- * one of the same client has run. Event loop only. */
+ * The leader runs a project's scripts in order, but the log does not show those that it refused.
+ * If such a reply is lost, the gateway must not resend the script after a later one of the same
+ * client has run. Event loop only. */
 #pragma once
 
 #include "node/router/op.h"
