@@ -531,23 +531,19 @@ SCENARIO_SEEDS(quorum_loss_replays_the_log_of_a_damaged_replica_on_an_older_one,
 /* Node 1 has applied the damaged record, so only a replay would read it. With seed 2, node 4 has
  * applied it too, and the replay begins behind it. */
 SCENARIO_SEEDS(quorum_loss_replays_no_corrupt_record, 2) {
-    static const uint8_t padding[128 << 10];
     bool is_replayed = scenario_seed() == 2;
     start_with_cold_key();
     lose_messages(is_replayed ? NULL : starves_node_4);
     EXPECT(text_starts_with(loss_ask(2, 0, "SET other a-damaged-record"), "OK"));
     EXPECT(text_starts_with(loss_ask(2, 0, "SET other intact"), "OK")); /* before any flush */
-    struct conn *conn = conn_open(2);
-    for (unsigned i = 0; i < 16; i++) { /* The record leaves the log's cache. */
-        conn_send_value(conn, slice_make(padding, sizeof padding), "SET padding");
-        EXPECT_NEXT("OK", conn);
-    }
     run_for_ms(200);
     lose_messages(starves_node_4);
     EXPECT(text_starts_with(loss_ask(2, 0, "SET late kept"), "OK"));
     run_for_ms(200);
     loss_kill(NODES_2_3);
     lose_messages(NULL);
+    restart(1); /* This empties the log's cache. */
+    UNTIL(loss_survivors_are_connected());
     corrupt_cold_key(cluster_node(1));
     loss_corrupt_log_record(cluster_node(1), "a-damaged-record");
     const char *plan = loss_plan(1);
