@@ -26,6 +26,7 @@ const OPERATIONS = {
   setLarge: { run: (kv, { keys: [key], number }) => kv.set(key, String(number).padEnd(LARGE_BYTES)), apply: store },
   setMany: { run: (kv, { keys, number }) => kv.setMany(new Map(keys.map((key) => [key, number]))), apply: store },
   incr: { run: (kv, { keys: [key] }) => kv.incr(key), apply: increment },
+  update: { run: (kv, { keys: [key] }) => kv.update(key, (n) => (n ?? 0) + 1), apply: increment },
   sum: {
     run: (kv, { keys: [key] }) => kv.atomic().sum(key, 1).get(key).commit().then(({ entries }) => entries.get(key)?.value),
     apply: increment,
@@ -50,7 +51,7 @@ function planSteps(prefix, seed) {
   const [counter, text] = both.map((key) => [key]);
   /** @type {[string, string[]][]} */
   const choices = [
-    ['set', counter], ['incr', counter], ['sum', counter], ['get', counter], ['delete', counter],
+    ['set', counter], ['incr', counter], ['update', counter], ['sum', counter], ['get', counter], ['delete', counter],
     [seed % LARGE_EVERY === 0 ? 'setLarge' : 'set', text], ['get', text], ['delete', text],
     ['setMany', both], ['getMany', both], ['deleteMany', both],
   ];

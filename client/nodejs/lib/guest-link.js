@@ -142,7 +142,7 @@ class GuestLink extends CommandLink {
 
   /**
    * @param {number} timeout
-   * @returns {Promise<{ project: string, values: string, linearizable?: boolean }>}
+   * @returns {Promise<{ project: string, values: string, linearizable?: boolean, eventual?: boolean }>}
    */
   greet(timeout) {
     const cancelTimer = setReplyTimer(() => this.close(new KvError('TIMEOUT', `no host answered within ${timeout} ms; check that the host calls serveKv() on this channel`, true)), timeout);

@@ -24,7 +24,8 @@ async function connectGuest(channel, options) {
   /** @type {any} */
   let leadingKv; // Most invocations never need it.
   const leading = () => (leadingKv ??= new Kv(link, LINEARIZABLE, welcome.project, 0, { values }));
-  const kv = new Kv(link, 0, welcome.project, 0, { values, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
+  const isEventual = welcome.eventual === true;
+  const kv = new Kv(link, 0, welcome.project, 0, { values, isEventual, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
   // Assigning further properties would make V8 store the object as a hash table, which slows down every call.
   return Object.defineProperties(kv, Object.getOwnPropertyDescriptors({ close: () => link.close(), drain: () => link.drain() }));
 }

@@ -188,7 +188,7 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    const features = { turns: true, linearizable: this.#project.isLinearizable };
+    const features = { turns: true, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
     this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), ...features }));
   }
 

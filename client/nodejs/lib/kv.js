@@ -3,8 +3,10 @@
 
 const { onAbort } = require('./abort.js');
 const { Atomic } = require('./atomic.js');
+const { copy } = require('./bytes.js');
 const check = require('./check.js');
 const { KvError, notJson } = require('./errors.js');
+const { isWrite } = require('./footprint.js');
 const { Misses } = require('./get-or-set.js');
 const { KeyChanges } = require('./key-changes.js');
 const { whenKnown } = require('./level.js');
@@ -38,6 +40,7 @@ const COMMAND_OF = new Map([
   ...[Op.GET, Op.GET_BYTES, Op.GET_VERSION, Op.HAS, Op.TTL].map((op) => [op, 'GET']),
   ...[Op.SET, Op.DELETE, Op.INCREMENT, Op.CAS, Op.CAS_DELETE].map((op) => [op, 'SET']),
   [Op.CLEAR, 'FLUSHDB'],
+  [Op.LIST, 'BROWSE'],
 ]);
 
 // --- answers as results ------------------------------------------------------------------------
@@ -209,6 +212,7 @@ class Kv {
   #encode;
   #leading; // gives the same keys, read at the shard's leader
   #isLinearizable;
+  #isEventual;
   #token;
   #lockQueues;
   #queueOrder;
@@ -216,13 +220,14 @@ class Kv {
   #running = new RunningCalls();
   #changes;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '' } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
     this.#isLinearizable = leading === undefined;
     this.#leading = leading ?? (() => this);
+    this.#isEventual = isEventual;
     this.#token = token;
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
@@ -237,6 +242,7 @@ class Kv {
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
       isLinearizable: kv.#isLinearizable,
+      isEventual: kv.#isEventual,
       linearizable: () => Kv.rawAccess(kv.#leading()),
       command: (words, options) => new Promise((resolve, reject) => {
         kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
@@ -340,9 +346,8 @@ class Kv {
         resolve([]);
         return;
       }
-      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
-      this.#precede(() => [['MGET', ...checked]]);
-      this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
+      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
+      this.#requestPieces(Op.GET_MANY, checked.length, pieces, () => [['MGET', ...checked]], options, resolve, reject, decode);
     });
   }
 
@@ -365,12 +370,11 @@ class Kv {
       if (all.length > check.KEYS_MAX) {
         throw new RangeError(`${all.length} entries exceed the limit of ${check.KEYS_MAX} per call`);
       }
-      const pieces = () => {
-        all.forEach(([key]) => this.#batch.piece(key));
-        all.forEach(([, text]) => this.#batch.piece(text));
+      const pieces = (batch) => {
+        all.forEach(([key]) => batch.piece(key));
+        all.forEach(([, text]) => batch.piece(text));
       };
-      this.#precede(() => all.map(([key]) => ['SET', key]));
-      this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
+      this.#requestPieces(Op.SET_MANY, all.length, pieces, () => all.map(([key]) => ['SET', key]), options, resolve, reject, toNothing);
     });
   }
 
@@ -384,14 +388,13 @@ class Kv {
   }
 
   #transaction(commands, options, resolve, reject, decode, asBytes = false) {
-    const pieces = () => {
+    const pieces = (batch) => {
       for (const words of commands) {
-        this.#batch.number(words.length);
-        words.forEach((word) => this.#batch.piece(word));
+        batch.number(words.length);
+        words.forEach((word) => batch.piece(word));
       }
     };
-    this.#precede(() => commands);
-    this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
+    this.#requestPieces(Op.TRANSACTION, commands.length, pieces, () => commands, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
   deleteMany(keys, options) {
@@ -402,9 +405,8 @@ class Kv {
         resolve(0);
         return;
       }
-      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
-      this.#precede(() => [['DEL', ...checked]]);
-      this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
+      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
+      this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, () => [['DEL', ...checked]], options, resolve, reject, toSame);
     });
   }
 
@@ -505,13 +507,19 @@ class Kv {
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
+    const limits = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
+    const place = this.#running.beginUpdate(key);
     return update({
       link: this.#batch,
       project: this.name,
       key,
-      read: (limits) => this.getVersioned(key, limits),
-      write: (version, value, limits) => this.#replace(key, version, this.#encode(value, key), ttlMs, limits),
-    }, change, { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout });
+      place,
+      read: (left) => this.#running.asUpdateRequest(() => this.getVersioned(key, left)),
+      write: (version, value, left) => {
+        const text = this.#encode(value, key);
+        return this.#running.asUpdateRequest(() => this.#replace(key, version, text, ttlMs, left));
+      },
+    }, change, limits).finally(place.end);
   }
 
   #replace(key, version, text, ttlMs, options) {
@@ -772,9 +780,8 @@ class Kv {
   }
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND, extra = 0) {
-    const pieces = () => words.forEach((word) => this.#batch.piece(word));
-    this.#precede(() => [words]);
-    this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode, extra);
+    const pieces = (batch) => words.forEach((word) => batch.piece(word));
+    this.#requestPieces(op, words.length, pieces, () => [words], options, resolve, reject, decode, extra);
   }
 
   // A command that earlier releases do not have.
@@ -787,19 +794,33 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
-  #precede(commandsOf) {
-    if (!this.#running.isIdle) {
-      this.#running.precede(commandsOf());
-    }
+  // Returns the request's footprint if it must wait for an update(). An eventual read has no order to keep.
+  #precede(commands) {
+    const footprint = this.#running.precede(commands);
+    const isEventualRead = this.#isEventual && commands.length === 1 && commands[0][0] !== 'ATOMIC' &&
+      footprint !== undefined && !footprint.clears && !footprint.uses.some(isWrite);
+    return isEventualRead ? undefined : footprint;
   }
 
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
-    if (!this.#running.isIdle && COMMAND_OF.has(op)) {
-      this.#running.precede([[COMMAND_OF.get(op), key]]);
+    const isConcerned = !this.#running.isIdle && COMMAND_OF.has(op) && (op === Op.CLEAR || op === Op.LIST || this.#running.concerns(key));
+    const footprint = isConcerned ? this.#precede([[COMMAND_OF.get(op), key]]) : undefined;
+    if (footprint === undefined) {
+      this.#send(op, key, value, number, extra, timeout, signal, resolve, reject, decode);
+    } else {
+      this.#hold(footprint, op, key, keep(value), number, extra, timeout, signal, resolve, reject, decode);
     }
+  }
+
+  #hold(footprint, op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
+    const send = (left) => this.#send(op, key, value, number, extra, left, signal, resolve, reject, decode);
+    this.#running.updates.hold(footprint, { size: key.length + value.length, timeout, signal }, send, reject);
+  }
+
+  #send(op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
     const batch = this.#batch;
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
@@ -812,12 +833,23 @@ class Kv {
     );
   }
 
-  #requestPieces(op, n, write, options, resolve, reject, decode, extra = 0) {
+  #requestPieces(op, n, write, commandsOf, options, resolve, reject, decode, extra = 0) {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
+    const footprint = this.#running.isIdle ? undefined : this.#precede(commandsOf());
+    if (footprint === undefined) {
+      this.#sendPieces(op, n, write, timeout, signal, resolve, reject, decode, extra);
+      return;
+    }
+    const { size, replay } = record(write);
+    const send = (left) => this.#sendPieces(op, n, replay, left, signal, resolve, reject, decode, extra);
+    this.#running.updates.hold(footprint, { size, timeout, signal }, send, reject);
+  }
+
+  #sendPieces(op, n, write, timeout, signal, resolve, reject, decode, extra) {
     const batch = this.#batch;
-    write();
+    write(batch);
     const add = (done, failed) => batch.add(op, this.#project, timeout, n, 0, 0, extra, done, failed, decode);
     if (signal === undefined) {
       add(resolve, reject);
@@ -825,6 +857,18 @@ class Kv {
       addAbortable(batch, signal, resolve, reject, add);
     }
   }
+}
+
+// A caller may change its buffers and arrays as soon as the call has returned, even if the request has to wait.
+const keep = (content) => (typeof content === 'string' ? content : copy(content));
+
+function record(write) {
+  const parts = [];
+  write({ piece: (content) => parts.push(keep(content)), number: (count) => parts.push(count) });
+  return {
+    size: parts.reduce((sum, part) => sum + (part.length ?? 0), 0),
+    replay: (batch) => parts.forEach((part) => (typeof part === 'number' ? batch.number(part) : batch.piece(part))),
+  };
 }
 
 // Settles when the answer comes or the signal aborts, whichever is first. An aborted write may be

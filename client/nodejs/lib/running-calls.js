@@ -1,8 +1,10 @@
-// The calls of a kv that need several requests, and whose later requests must not undo what the kv has done since.
+// The calls of a kv that need several requests, and whose later requests must not undo what the kv has done since,
+// or be overtaken by it.
 'use strict';
 
 const { footprintOf, isWrite, textOf } = require('./footprint.js');
 const { KEPT, shortKey } = require('./short-key.js');
+const { UpdateOrder } = require('./update-order.js');
 
 // These do nothing to a missing key. If they counted, regular use of one could keep a cache from ever being filled.
 const EXPIRY_COMMANDS = new Set(['expire', 'pexpire', 'expireat', 'pexpireat', 'persist', 'getex']);
@@ -27,21 +29,40 @@ class RunningCalls {
   #deletions = new Map(); // by the length of the prefix, and then by the prefix
   /** @type {Map<string, Generation>} */
   #generations = new Map();
+  /** @type {UpdateOrder | undefined} */
+  updates; // exists while an update() is running
   #isOwnRequest = false;
+  #isUpdateRequest = false;
 
   #update() {
-    this.isIdle = this.#deletions.size === 0 && this.#generations.size === 0;
+    this.isIdle = this.#deletions.size === 0 && this.#generations.size === 0 && this.updates === undefined;
   }
 
   /**
-   * Must be called before a request is sent, unless `isIdle` is set.
+   * Whether precede() is needed for a request that uses only this key.
+   * @param {string} key
+   */
+  concerns(key) {
+    return this.#deletions.size > 0 || this.#generations.size > 0 || this.updates?.delaysKey(key) === true;
+  }
+
+  /**
+   * Must be called before a request is sent, unless `isIdle` is set. Returns its footprint if it must wait in `updates`.
    * @param {(string | Uint8Array)[][]} commands
    */
   precede(commands) {
-    if (this.#isOwnRequest) {
-      return;
+    if (this.#isUpdateRequest) {
+      return undefined;
     }
-    const { uses, clears } = footprintOf(commands);
+    const footprint = footprintOf(commands);
+    if (!this.#isOwnRequest) {
+      this.#notify(footprint);
+    }
+    return this.updates?.delays(footprint) ? footprint : undefined;
+  }
+
+  /** @param {{ uses: import('./footprint.js').Use[], clears: boolean }} footprint */
+  #notify({ uses, clears }) {
     /** @type {Map<string, Promise<unknown>>} */
     const sent = new Map();
     this.#deletionsOf(uses.map(({ key }) => key)).forEach((keys, deletion) => deletion.precede(keys, sent));
@@ -85,6 +106,32 @@ class RunningCalls {
     } finally {
       this.#isOwnRequest = before;
     }
+  }
+
+  /**
+   * Sends a request of an update(), which has already taken its place with beginUpdate().
+   * @template Result
+   * @param {() => Result} send
+   */
+  asUpdateRequest(send) {
+    this.#isUpdateRequest = true;
+    try {
+      return send();
+    } finally {
+      this.#isUpdateRequest = false;
+    }
+  }
+
+  /** @param {string} key */
+  beginUpdate(key) {
+    this.#notify({ uses: [{ key, by: 'set' }], clears: false });
+    const updates = (this.updates ??= new UpdateOrder(() => {
+      // The timer of a function can outlive its aborted update.
+      this.updates = this.updates === updates ? undefined : this.updates;
+      this.#update();
+    }));
+    this.isIdle = false;
+    return updates.beginUpdate(key);
   }
 
   /** @param {string} id */

@@ -82,7 +82,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
     }
     const isLeading = consistency === 'linearizable';
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
-    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
+    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '', isEventual: consistency === 'eventual' });
     const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));

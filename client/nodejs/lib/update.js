@@ -16,6 +16,7 @@ const { hasQueue, PATIENCE_MS, queueId, Turn } = require('./turns.js');
  * @property {{ turns?: import('./guest-turns.js').GuestTurns }} link the transport, which all handles of a store share
  * @property {string} project
  * @property {string} key
+ * @property {import('./update-order.js').UpdatePlace} place among the calls of the kv
  * @property {(limits: Limits) => Promise<{ value: unknown, version: number } | null>} read
  * @property {(version: number, value: unknown, limits: Limits) => Promise<boolean>} write
  */
@@ -41,12 +42,13 @@ function waitFor({ granted }, { signal, timeout }) {
  * @param {(value: unknown) => unknown} change
  * @param {Limits} limits
  */
-async function update({ link, project, key, read, write }, change, { signal, timeout }) {
+async function update({ link, project, key, place, read, write }, change, { signal, timeout }) {
   const id = queueId(project, key);
   const deadline = now() + timeout;
   const left = () => ({ signal, timeout: Math.max(1, deadline - now()) });
   let slowest = 0;
-  for (let isRetry = false; ; isRetry = true) {
+  const isInTime = place.granted === undefined || (await waitFor({ granted: place.granted }, left()));
+  for (let isRetry = false; isInTime; isRetry = true) {
     const turn = isRetry || hasQueue(link, id) ? new Turn(link, id) : undefined;
     /** @type {{ granted: Promise<void>, end: () => void } | undefined} */
     let hostTurn;
@@ -55,10 +57,10 @@ async function update({ link, project, key, read, write }, change, { signal, tim
       turn?.end();
     };
     // A write that starts just before the deadline would end with an unknown outcome.
-    const hasTime = () => deadline - now() > 2 * Math.max(slowest, turn?.queue.writeMs ?? 0);
+    const hasTime = () => deadline - now() > 2 * Math.max(slowest, place.queue.writeMs, turn?.queue.writeMs ?? 0);
     let patience;
     try {
-      if (turn !== undefined && !((await waitFor(turn, left())) && hasTime())) {
+      if ((turn !== undefined && !(await waitFor(turn, left()))) || ((turn ?? place.granted) !== undefined && !hasTime())) {
         break;
       }
       hostTurn = turn && link.turns?.request(key);
@@ -67,7 +69,7 @@ async function update({ link, project, key, read, write }, change, { signal, tim
       }
       const old = await read(left());
       patience = turn && setTimeout(endTurn, PATIENCE_MS);
-      const value = await abortable(change(old === null ? null : old.value), signal);
+      const value = await abortable(place.runFunction(() => change(old === null ? null : old.value)), signal);
       clearTimeout(patience);
       if (!hasTime()) {
         break;
@@ -75,9 +77,9 @@ async function update({ link, project, key, read, write }, change, { signal, tim
       const began = now();
       const isStored = await write(old?.version ?? 0, value, left());
       slowest = Math.max(slowest, now() - began);
-      if (turn !== undefined) {
+      for (const queue of turn === undefined ? [place.queue] : [place.queue, turn.queue]) {
         // An average, so that one write during a failover does not make all waiting callers give up.
-        turn.queue.writeMs += (now() - began - turn.queue.writeMs) / 8;
+        queue.writeMs += (now() - began - queue.writeMs) / 8;
       }
       if (isStored) {
         return value;

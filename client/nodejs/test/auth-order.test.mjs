@@ -39,6 +39,7 @@ const CALLS = [
   (kv, key, other, n) => kv.setMany({ [key]: n, [other]: n }),
   (kv, key, other, n) => kv.setMany({ [key]: n, [`${other}:large`]: n % 8 === 0 ? LARGE : '' }),
   (kv, key, other) => kv.atomic().set(other, 1, 3600000).sum(key, 2).commit().then(({ ok }) => ok),
+  (kv, key) => kv.update(key, (n) => (n ?? 0) + 3),
   (kv, key) => kv.delete(key),
   (kv, key) => kv.get(key),
   (kv, key) => kv.get(key),

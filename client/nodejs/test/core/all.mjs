@@ -16,12 +16,13 @@ import { queues } from './queues.mjs';
 import { rich } from './rich.mjs';
 import { signatures } from './signatures.mjs';
 import { streams } from './streams.mjs';
+import { updateOrder } from './update-order.mjs';
 import { values } from './values.mjs';
 import { watches } from './watches.mjs';
 
 export function suite(target, { withLargeValues = true } = {}) {
   const large = withLargeValues ? [values, streams] : [];
-  for (const part of [keys, ...large, rich, expiry, changes, counters, prefixes, prefixOrder, getOrSet, atomic, locks, queues, watches, commands, options, signatures]) {
+  for (const part of [keys, ...large, rich, expiry, changes, counters, prefixes, prefixOrder, updateOrder, getOrSet, atomic, locks, queues, watches, commands, options, signatures]) {
     part(target);
   }
 }

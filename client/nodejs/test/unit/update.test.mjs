@@ -53,3 +53,75 @@ test('a function that hangs delays only its key and project, and only briefly', 
   await advance(200);
   assert.equal(await waiting[2], 1);
 });
+
+test('a function that awaits an earlier call on its key releases that call after 250 ms', async () => {
+  const [kv] = handles('p');
+  const calls = [kv.update('n', (n) => calls[2].then(() => add(n))), kv.set('n', 5), kv.get('n')];
+  await advance(250);
+  assert.deepEqual(await Promise.all(calls), [6, undefined, 5]);
+});
+
+test('later calls wait for a brief asynchronous function, and other keys do not', async () => {
+  const [kv] = handles('p');
+  const calls = Promise.all([kv.update('n', (n) => new Promise((resolve) => setTimeout(resolve, 200, add(n)))), kv.get('n')]);
+  await advance(100);
+  assert.equal(await kv.update('other', add), 1);
+  await advance(100);
+  assert.deepEqual(await calls, [1, 1]);
+});
+
+test('functions that read their own key need no time and keep their turns', async () => {
+  const [kv] = handles('p');
+  let attempts = 0;
+  await Promise.all(Array.from({ length: 200 }, () => kv.update('n', (n) => kv.get('n').then(() => ++attempts && add(n)))));
+  assert.ok(await kv.get('n') === 200 && attempts < 400, `${attempts} attempts`);
+});
+
+test('a call that a synchronous function makes follows the update', async () => {
+  const [kv] = handles('p');
+  let inner;
+  assert.equal(await kv.update('n', (n) => (inner = kv.incr('n', 10)) && add(n)), 1);
+  assert.equal(await inner, 11);
+});
+
+test('a waiting call keeps its timeout and signal, and then has no effect', async () => {
+  const [kv] = handles('p');
+  const abort = new AbortController();
+  const calls = Promise.all([
+    kv.update('n', () => new Promise((_, reject) => setTimeout(reject, 100, { code: 'thrown' }))),
+    kv.set('n', 5, null, { timeout: 50 }), kv.setMany({ n: 6 }, { signal: abort.signal }), kv.update('n', add, null, { timeout: 50 }), kv.incr('n'),
+  ].map((call) => call.catch(({ code }) => code)));
+  abort.abort({ code: 'aborted' });
+  await advance(100);
+  assert.deepEqual(await calls, ['thrown', 'TIMEOUT', 'aborted', 'TIMEOUT', 1]);
+});
+
+test('an eventual read does not wait for an update', async () => {
+  const kv = /** @type {any} */ (new kvModule.Kv(new linkModule.MemoryLink('p', undefined, Date.now), 0, 'p', 0, { isEventual: true }));
+  assert.deepEqual(await Promise.all([kv.update('n', add), kv.get('n'), kv.incr('n')]), [1, null, 2]);
+});
+
+test('random unawaited calls and updates have the results of awaited ones', async () => {
+  const makers = [
+    (kv, key) => kv.update(key, add), (kv, key) => kv.update(key, async (n) => add(n) * 2), (kv, key) => kv.incr(key), (kv, key) => kv.get(key),
+    (kv, key) => kv.delete(key), (kv, key, other) => kv.getMany([key, other]), (kv, key, other) => kv.setMany({ [key]: 1, [other]: 2 }),
+    (kv, key) => kv.deletePrefix(key).then(() => 0), (kv, key, other) => key === other && kv.clear(),
+  ];
+  for (let run = 1; run <= 200; run++) {
+    let seed = run;
+    const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
+    const [[kv], [reference]] = [handles('p'), handles('p')];
+    const [results, expected] = [[], []];
+    const calls = Array.from({ length: 40 }, () => [makers[below(makers.length)], 'abc'[below(3)], 'abc'[below(3)]]);
+    for (const [make, ...keys] of [...calls, [(each) => each.getMany([...'abc'])]]) {
+      expected.push(await make(reference, ...keys));
+    }
+    for (const [make, ...keys] of [...calls, [(each) => each.getMany([...'abc'])]]) {
+      results.push(make(kv, ...keys));
+      for (let ticks = below(4) === 0 ? below(20) : 0; ticks > 0; ticks--) {
+        await undefined;
+      }
+    }
+    assert.deepEqual(await Promise.all(results), expected, `seed ${run}`);
+  }
+});

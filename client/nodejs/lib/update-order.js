@@ -1,0 +1,240 @@
+// Keeps the later calls of a kv behind its update() calls. A transport orders single requests, and an update needs several.
+//
+// The function of an update may itself await a call that waits here, and nothing reveals whether it does. While such a
+// function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
+// Released updates stay correct because of their version check, and all other calls keep their order.
+'use strict';
+
+const { onAbort } = require('./abort.js');
+const { errorFor } = require('./errors.js');
+const { textOf } = require('./footprint.js');
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
+const { KEPT, shortKey } = require('./short-key.js');
+const { PATIENCE_MS } = require('./turns.js');
+
+const WAITING_MAX = 100000;
+const WAITING_SIZE_MAX = 256 * 1024 * 1024;
+
+/** @typedef {{ uses: { key: string | Uint8Array }[], clears?: boolean, prefix?: string }} Footprint */
+
+/**
+ * @typedef {object} UpdatedKey
+ * @property {number} updates those that have not ended
+ * @property {Set<Place>} holders the updates that have not been released
+ * @property {number} functions how many of their functions are pending
+ * @property {number} writeMs the average duration of their writes
+ */
+
+/**
+ * @typedef {object} UpdatePlace
+ * @property {Promise<void> | undefined} granted absent if the update need not wait
+ * @property {{ writeMs: number }} queue
+ * @property {(run: () => any) => unknown} runFunction
+ * @property {() => void} end must be called once
+ */
+
+// An update, or a call that waits. A call that gives up stays until its predecessors have left, for the sake of its followers.
+class Place {
+  /** @type {Place[]} */
+  followers = [];
+  start = () => {};
+
+  /**
+   * @param {string[]} ids of its keys
+   * @param {number} predecessors
+   * @param {number} size
+   */
+  constructor(ids, predecessors, size) {
+    this.ids = ids;
+    this.predecessors = predecessors;
+    this.size = size;
+    this.isHolding = false; // Its followers wait even after it has started.
+  }
+}
+
+/** @type {(footprint: Footprint) => string[]} */
+const idsOf = ({ uses }) => uses.map(({ key }) => shortKey(textOf(key)));
+
+/**
+ * Returns the entries that a request concerns.
+ * @template Value
+ * @param {Map<string, Value>} byId
+ * @param {Footprint} footprint
+ * @returns {Value[]}
+ */
+function select(byId, footprint) {
+  const start = footprint.clears ? '' : footprint.prefix?.slice(0, KEPT);
+  return start === undefined
+    ? idsOf(footprint).flatMap((id) => byId.get(id) ?? [])
+    : [...byId].flatMap(([id, value]) => (id.startsWith(start) ? [value] : []));
+}
+
+class UpdateOrder {
+  /** @type {Map<string, Place>} */
+  #last = new Map(); // for each key, its latest place since #lastClear
+  /** @type {Place | undefined} */
+  #lastClear;
+  /** @type {Map<string, UpdatedKey>} */
+  #keys = new Map();
+  #waiting = 0;
+  #waitingSize = 0;
+  #onIdle;
+
+  /** @param {() => void} onIdle */
+  constructor(onIdle) {
+    this.#onIdle = onIdle;
+  }
+
+  /** @param {string} key */
+  delaysKey(key) {
+    return this.#lastClear !== undefined || this.#last.has(shortKey(key));
+  }
+
+  /** @param {Footprint} footprint */
+  delays(footprint) {
+    const hasKeys = footprint.uses.length > 0 || footprint.clears || footprint.prefix !== undefined;
+    return hasKeys && (this.#lastClear !== undefined || select(this.#last, footprint).length > 0);
+  }
+
+  /**
+   * @param {Footprint} footprint
+   * @param {number} size
+   */
+  #add(footprint, size) {
+    const predecessors = new Set([...select(this.#last, footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
+    const place = new Place(idsOf(footprint), predecessors.size, size);
+    if (predecessors.size > 0) {
+      if (this.#waiting >= WAITING_MAX || this.#waitingSize + size > WAITING_SIZE_MAX) {
+        throw errorFor('BUSY', 'too many calls are waiting for an update() that is still running; await it first');
+      }
+      this.#waiting++;
+      this.#waitingSize += size;
+      predecessors.forEach((other) => other.followers.push(place));
+      for (const key of select(this.#keys, footprint).filter(({ functions }) => functions > 0)) {
+        // By then, a synchronous function has returned.
+        void Promise.resolve().then(() => key.functions > 0 && this.#release(key, [...key.holders]));
+      }
+    }
+    if (footprint.clears) {
+      this.#last.clear();
+      this.#lastClear = place;
+    } else {
+      place.ids.forEach((id) => this.#last.set(id, place));
+    }
+    return place;
+  }
+
+  /**
+   * @param {UpdatedKey} key
+   * @param {Place[]} updates
+   */
+  #release(key, updates) {
+    const released = updates.filter((place) => key.holders.delete(place));
+    released.forEach((place) => (place.isHolding = false));
+    const leaving = released.filter((place) => place.predecessors === 0);
+    for (const place of leaving) {
+      place.ids.forEach((id) => this.#last.get(id) === place && this.#last.delete(id));
+      this.#lastClear = this.#lastClear === place ? undefined : this.#lastClear;
+      for (const follower of place.followers.splice(0)) {
+        if (--follower.predecessors === 0) {
+          this.#waiting--;
+          this.#waitingSize -= follower.size;
+          follower.start();
+          if (!follower.isHolding) {
+            leaving.push(follower);
+          }
+        }
+      }
+    }
+    if (this.#keys.size === 0) {
+      this.#onIdle();
+    }
+  }
+
+  /**
+   * Sends a request after the updates that delay it. They have deadlines, so a default timeout can start afterwards.
+   * @param {Footprint} footprint
+   * @param {{ size: number, timeout: number, signal: AbortSignal | undefined }} request a timeout of 0 means the default
+   * @param {(timeout: number) => void} send
+   * @param {(error: unknown) => void} reject
+   */
+  hold(footprint, { size, timeout, signal }, send, reject) {
+    const place = this.#add(footprint, size);
+    const deadline = now() + timeout;
+    const stopWaiting = () => {
+      place.start = () => {};
+      clearTimeout(timer);
+      forget?.();
+    };
+    const fail = (/** @type {unknown} */ error) => {
+      stopWaiting();
+      reject(error);
+    };
+    const timer = timeout > 0 ? setTimeout(() => fail(errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline')), timeout) : undefined;
+    const forget = signal && onAbort(signal, () => fail(signal.reason));
+    place.start = () => {
+      stopWaiting();
+      try {
+        send(timeout > 0 ? Math.max(1, Math.floor(deadline - now())) : 0);
+      } catch (error) {
+        reject(error);
+      }
+    };
+  }
+
+  /**
+   * @param {string} name the key
+   * @returns {UpdatePlace}
+   */
+  beginUpdate(name) {
+    const place = this.#add({ uses: [{ key: name }] }, name.length);
+    const [id] = place.ids;
+    const key = this.#keys.get(id) ?? { updates: 0, holders: new Set(), functions: 0, writeMs: 0 };
+    this.#keys.set(id, key);
+    key.updates++;
+    key.holders.add(place);
+    place.isHolding = true;
+    return {
+      granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
+      queue: key,
+      runFunction: (run) => this.#runFunction(key, run),
+      end: () => {
+        if (--key.updates === 0) {
+          this.#keys.delete(id);
+        }
+        this.#release(key, [place]);
+      },
+    };
+  }
+
+  /**
+   * @param {UpdatedKey} key
+   * @param {() => any} run
+   */
+  #runFunction(key, run) {
+    let result;
+    key.functions++;
+    try {
+      result = run();
+    } finally {
+      key.functions--;
+    }
+    if (typeof result?.then !== 'function') {
+      return result;
+    }
+    let isPending = true;
+    const stopCounting = () => {
+      clearTimeout(timer);
+      key.functions -= isPending ? 1 : 0;
+      isPending = false;
+    };
+    const timer = setTimeout(() => {
+      stopCounting();
+      this.#release(key, [...key.holders]);
+    }, PATIENCE_MS);
+    key.functions++;
+    return Promise.resolve(result).finally(stopCounting);
+  }
+}
+
+module.exports = { UpdateOrder };
