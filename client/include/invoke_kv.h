@@ -12,7 +12,7 @@
  * functions are allowed.
  *
  * Timeouts. Every request completes within `timeout_ms` of the call, plus a few milliseconds. A
- * value of 0 selects IKV_OPTION_TIMEOUT_MS.
+ * value of 0 selects IKV_OPTION_TIMEOUT_MS, which ikv_project_keep_order() can extend.
  *
  * Memory. Arguments are copied before the call returns. Each function documents who owns its
  * results. Keys and values are binary-safe. A key has 1 byte to 64 KiB, and the server limits
@@ -355,6 +355,9 @@ IKV_API int ikv_project_create_on_use(ikv_project *project);
  * Reads that cannot go through the log (EVAL_RO, EVALSHA_RO, XREAD, ELEMENTS and subcommands such
  * as XINFO STREAM) wait for the earlier writes of their keys. Later writes do not wait for such a
  * read or for a scan, which may therefore see them.
+ *
+ * If a request's `timeout_ms` is 0, its timeout starts again whenever it is waiting for earlier
+ * requests and the handle's chains of requests make progress.
  *
  * This has an effect only with feature level 8 and IKV_OPTION_EXACTLY_ONCE. ikv_project_select()
  * copies the setting. Errors: IKV_ERR_INVALID. */

@@ -1,5 +1,7 @@
 #include "client/src/order.h"
 
+#include <string.h>
+
 #include "client/src/footprint.h"
 #include "client/src/once.h"
 #include "client/src/project.h"
@@ -39,6 +41,9 @@ static void wake_waiters(struct request *request) {
 }
 
 static void set_held(struct request *request, bool is_held) {
+    if (request->order.is_held) {
+        request->order.progress_ms = handle_of(request)->progress_ms;
+    }
     handle_of(request)->n_held -= request->order.is_held;
     handle_of(request)->n_held += is_held;
     request->order.is_held = is_held;
@@ -57,11 +62,19 @@ static void set_support(ikv_client *client, enum order_support support) {
     }
 }
 
+/* Any other refusal may concern only the handle that has asked, and must not end the order of all.
+ * Releases before level 8 take ORDERED for a session without a command. */
+static bool denies_support(const char *text) {
+    enum reason_code reason = reason_of(text);
+    return reason == REASON_LEVEL_REQUIRED || reason == REASON_UNKNOWN_COMMAND ||
+           strstr(text, "wrong number of arguments") != NULL;
+}
+
 static void on_probe_reply(void *data, ikv_reply *reply) {
     struct ikv_project *project = data;
     int error = ikv_reply_error(reply);
     project->order.is_probing = false;
-    if (error == IKV_OK || error == IKV_ERR_REFUSED) {
+    if (error == IKV_OK || (error == IKV_ERR_REFUSED && denies_support(ikv_reply_message(reply)))) {
         set_support(project->client, error == IKV_OK ? ORDER_SUPPORTED : ORDER_UNSUPPORTED);
     }
     project_unref(project);
@@ -482,6 +495,55 @@ bool order_recover(struct request *request, const char *text, bool is_access_err
     request_wait(request, &request->client->to_route);
     return true;
 }
+
+/* --- deadlines -------------------------------------------------------------------------------- */
+
+/* Reads do not wait for each other, unless a write lies between them. */
+static bool follows_another(const struct order_entry *entry) {
+    for (uint32_t i = 0; i < entry->n_claims; i++) {
+        const struct claim *claim = &entry->claims[i];
+        if (claim->request != NULL && predecessor_of(claim, entry->is_exclusive) != NULL) {
+            return true;
+        }
+    }
+    return entry->is_held;
+}
+
+void order_note_progress(struct request *request) {
+    const struct order_entry *entry = &request->order;
+    if (entry->scope == ORDER_NONE) {
+        return;
+    }
+    uint64_t now_ms = request->client->now_ms;
+    if (!list_empty(&entry->waiters)) {
+        handle_of(request)->progress_ms = now_ms;
+    }
+    for (uint32_t i = 0; i < entry->n_claims; i++) {
+        struct order_entry *next =
+            entry->claims[i].next != NULL ? &entry->claims[i].next->request->order : NULL;
+        if (next != NULL && (entry->is_exclusive || next->is_exclusive)) {
+            next->progress_ms = handle_of(request)->progress_ms = now_ms;
+        }
+    }
+}
+
+/* The first request of a chain gains no more time, so a chain that is stuck still times out. */
+bool order_extend_deadline(struct request *request) {
+    const ikv_client *client = request->client;
+    const struct order_entry *entry = &request->order;
+    if (entry->scope == ORDER_NONE || !request->has_default_timeout || is_unsupported(client)) {
+        return false;
+    }
+    uint64_t since_ms =
+        follows_another(entry) ? handle_of(request)->progress_ms : entry->progress_ms;
+    if (since_ms == 0 || since_ms + client->options.timeout_ms <= client->now_ms) {
+        return false;
+    }
+    request->deadline_ms = since_ms + client->options.timeout_ms;
+    return true;
+}
+
+/* --- completion ------------------------------------------------------------------------------- */
 
 void order_remove(struct request *request) {
     struct order_entry *entry = &request->order;

@@ -26,5 +26,10 @@ bool order_holds(struct request *request);
 bool order_start_attempt(struct request *request);
 /* Handles an error reply. Returns true if the request will be sent again. */
 bool order_recover(struct request *request, const char *text, bool is_access_error);
+/* Call this when the deadline has passed. Returns true if it has moved the deadline, which it does
+ * for a default timeout while the requests ahead of this one are being answered. */
+bool order_extend_deadline(struct request *request);
+/* Call this when a request has succeeded, before order_remove(). */
+void order_note_progress(struct request *request);
 /* Call this before the callback of a completed request. */
 void order_remove(struct request *request);

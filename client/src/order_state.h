@@ -39,6 +39,7 @@ struct order_entry {
     uint32_t n_after;            /* the claims whose `after` is set */
     uint64_t position;           /* in the order of the handle's calls */
     uint64_t added_ms;           /* when it took that position */
+    uint64_t progress_ms;        /* when a request that it waited for was last answered, or 0 */
     uint64_t attempt;            /* handle_order.counter when it was last routed, or 0 */
     struct list_node link;       /* in handle_order.requests, unless it is a scan */
     struct list_node clear_link; /* in handle_order.clears */
@@ -52,6 +53,7 @@ struct handle_order {
     struct list_node requests;
     struct list_node clears;
     uint64_t counter;
+    uint64_t progress_ms; /* the latest progress_ms of its requests */
     size_t n_held;
     size_t n_logged_reads;
     size_t read_bytes; /* estimates the size of a logged read's result; 0 before the first one */

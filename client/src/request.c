@@ -179,6 +179,7 @@ int request_admit(ikv_client *client, struct request *request, uint32_t timeout_
     uint64_t timeout = timeout_ms > 0 ? timeout_ms : client->options.timeout_ms;
     request->client = client;
     request->deadline_ms = clock_now_ms() + timeout;
+    request->has_default_timeout = timeout_ms == 0;
     request->callback = callback;
     request->data = data;
     pthread_mutex_lock(&client->mutex);

@@ -43,6 +43,7 @@ struct request {
     size_t body_size;
     char *body_memory; /* the body's allocation, or NULL if the body follows the struct */
     uint64_t deadline_ms;
+    bool has_default_timeout;
     ikv_callback callback;
     void *data;
 

@@ -373,8 +373,12 @@ static void finish(struct request *request) {
 
 static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct request *request = LIST_ENTRY(timer, struct request, timer);
-    if (now_ms >= request->deadline_ms) {
+    bool is_due = now_ms >= request->deadline_ms;
+    bool is_parked = request->state == REQUEST_WAITING && list_empty(&request->link);
+    if (is_due && !order_extend_deadline(request)) {
         expire(request);
+    } else if (is_due && request->guessed_ms == 0 && !is_parked) {
+        wheel_arm(&request->client->wheel, timer, request->deadline_ms);
     } else if (request->guessed_ms == 0) {
         route(request);
     } else if (should_leave_guess(request)) {
@@ -546,6 +550,7 @@ static void on_reply(struct request *request, struct pipeline *pipeline) {
         request->project->identity->state = IDENTITY_ACCEPTED;
     }
     once_note_use(request);
+    order_note_progress(request);
     value_move(&pipeline->builder, &request->reply);
     finish(request);
 }

@@ -25,6 +25,13 @@ const PROBE_INTERVAL_MS = 60000;
 
 /** @typedef {{ pipeline: Pipeline, firstUse?: FirstUse, probing?: Promise<void> }} Project */
 
+/**
+ * Any other refusal may concern only the project that has asked. Releases before level 8 take ORDERED for a session.
+ * @type {(error: KvError) => boolean}
+ */
+const deniesAfter = ({ reason, message }) =>
+  reason === 'level_required' || reason === 'unknown_command' || message.includes('wrong number of arguments');
+
 class FetchLink extends CommandLink {
   #settings;
   #nodes;
@@ -177,7 +184,7 @@ class FetchLink extends CommandLink {
   async #probe(project) {
     const call = Object.assign(new Call([['ONCE', 'ORDERED'].map(fromText)], this.timeout), { kind: 'read' });
     const hasAfter = await this.#supervise(call, () => this.#attempt(call, project.pipeline))
-      .then(() => true, (error) => (error.code === 'REFUSED' ? false : undefined));
+      .then(() => true, (error) => (deniesAfter(error) ? false : undefined));
     project.probing = undefined;
     if (hasAfter !== undefined) {
       this.#nodes.hasAfter = hasAfter;

@@ -122,6 +122,7 @@ struct model {
     struct split splits[MODEL_SPLITS_MAX];
     unsigned n_splits;
     bool loses_replies;
+    unsigned ordered_call_ms;     /* how long a lane needs for each call of order.c */
     const char *outage_error;     /* If this is set, the nodes refuse everything with it. */
     unsigned slow_project;        /* the project whose requests take SLOW_MS, or 0 */
     unsigned slow_login;          /* the project whose token takes SLOW_MS to check, or 0 */
@@ -196,6 +197,8 @@ void cluster_require_known(void);
 
 /* nodes.c */
 void nodes_stop(void);
+/* Ends every ONCE session, as a restore does. */
+void nodes_expire_sessions(void);
 void nodes_execute(struct stream *stream, unsigned argc, const struct slice *argv);
 
 /* calls.c */
@@ -205,6 +208,24 @@ struct model_call *calls_start_write(const struct handle *handle, uint32_t timeo
 struct model_call *calls_start_upload(const struct handle *handle, size_t size,
                                       uint32_t timeout_ms);
 struct model_call *calls_start_read(const struct handle *handle);
+
+/* order.c */
+/* The ONCE prefix of a request. */
+struct once_prefix {
+    struct once_session *session; /* NULL without a prefix */
+    unsigned sequence;
+    unsigned done;
+    struct slice after; /* empty without AFTER */
+};
+
+/* Forgets the calls of the previous round. */
+void order_model_start(void);
+/* Starts a random call on a handle that keeps the order. */
+void order_model_call(ikv_project *project, unsigned handle, uint32_t timeout_ms);
+/* Executes a request that its session has accepted. `done` is the session's highest DONE. */
+void order_model_execute(struct stream *stream, const struct once_prefix *once, unsigned done);
+/* Checks the order of all calls, and returns how many have failed since the last check. */
+unsigned order_model_check(void);
 
 /* watches.c */
 void watches_start(void);

@@ -13,12 +13,6 @@ struct once_session {
     unsigned *owners; /* the ID of the call that has each sequence number */
 };
 
-struct once_prefix {
-    struct once_session *session;
-    unsigned sequence;
-    unsigned done;
-};
-
 static struct once_session sessions[SESSIONS_MAX];
 static unsigned n_sessions;
 static unsigned n_contexts;
@@ -29,6 +23,12 @@ void nodes_stop(void) {
     }
     memset(sessions, 0, n_sessions * sizeof sessions[0]);
     n_sessions = 0;
+}
+
+void nodes_expire_sessions(void) {
+    for (unsigned i = 0; i < n_sessions; i++) {
+        sessions[i].is_expired = true;
+    }
 }
 
 static void say(struct stream *stream, const char *line) {
@@ -232,6 +232,25 @@ static void run_request(struct stream *stream, const struct once_prefix *once) {
     }
 }
 
+static void run_ordered_request(struct stream *stream, const struct once_prefix *once) {
+    struct once_session *session = once->session;
+    unsigned leader = cluster_leader_of(stream->context.project);
+    if (model.leader == 0) {
+        say(stream, "-NOLEADER election");
+    } else if (stream->redirects && stream->peer->node != leader) {
+        buffer_printf(&stream->out, "-MOVED 0 127.0.0.1:%u\r\n", FIRST_PORT + leader - 1);
+    } else if (draw_fault()) {
+        say(stream, "-UNCERTAIN not executed");
+    } else if (session == NULL) {
+        order_model_execute(stream, once, 0);
+    } else if (session->is_expired) {
+        say(stream, "-NOSESSION expired");
+    } else {
+        session->done = once->done > session->done ? once->done : session->done;
+        order_model_execute(stream, once, session->done);
+    }
+}
+
 /* --- connection state ------------------------------------------------------------------------- */
 
 static const char *log_in(struct stream *stream, unsigned project, char token) {
@@ -370,6 +389,10 @@ static void run_command(struct stream *stream, unsigned argc, const struct slice
         say(stream, ":0");
     } else if (is(stream, "WATCHKEYS ")) {
         watches_accept(stream, argc, argv);
+    } else if (is(stream, "ONCE ORDERED ")) {
+        say(stream, "+OK");
+    } else if (slice_contains(buffer_slice(&stream->request), "@call")) {
+        run_ordered_request(stream, once);
     } else {
         run_request(stream, once);
     }
@@ -391,10 +414,12 @@ void nodes_execute(struct stream *stream, unsigned argc, const struct slice *arg
     struct once_prefix once = {0};
     if (argc > 5 && slice_equal_nocase(argv[0], "ONCE")) {
         REQUIRE(number_in(argv[1]) < n_sessions && slice_equal_nocase(argv[3], "DONE"), "ONCE");
-        once = (struct once_prefix){&sessions[number_in(argv[1])], number_in(argv[2]),
-                                    number_in(argv[4])};
-        argc -= 5;
-        argv += 5;
+        once = (struct once_prefix){
+            &sessions[number_in(argv[1])], number_in(argv[2]), number_in(argv[4]), {0}};
+        bool has_after = slice_equal_nocase(argv[5], "AFTER");
+        once.after = has_after ? argv[6] : once.after;
+        argc -= has_after ? 7 : 5;
+        argv += has_after ? 7 : 5;
     }
     if (!stream->is_in_transaction) {
         stream->request.size = 0;

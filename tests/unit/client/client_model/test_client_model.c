@@ -601,6 +601,96 @@ TEST(uploads_on_a_slow_link_finish_one_after_another) {
     }
 }
 
+static void open_ordered_handles(void) {
+    order_model_start();
+    for (unsigned i = 0; i < 2; i++) {
+        reopen_handle_as(&model.handles[i], 1 + i, draw(4) ? IKV_LINEARIZABLE : IKV_SESSION);
+        REQUIRE(ikv_project_keep_order(model.handles[i].project) == IKV_OK, "order");
+    }
+}
+
+static void start_ordered_calls(unsigned n, bool has_short_timeouts) {
+    ikv_cork(model.client);
+    for (unsigned i = 0; i < n; i++) {
+        unsigned handle = draw(4) == 0;
+        uint32_t timeout_ms = has_short_timeouts && draw(12) == 0 ? 1 + draw(200) : 0;
+        order_model_call(model.handles[handle].project, handle, timeout_ms);
+    }
+    ikv_uncork(model.client);
+}
+
+static void run_ordered_calls(void) {
+    open_ordered_handles();
+    model.fault_period = 16U << draw(5);
+    for (unsigned i = 0; i < 25; i++) {
+        start_ordered_calls(1 + draw(draw(4) ? 6 : 30), true);
+        run_for(draw(20) ? draw(60) : draw(2500));
+        model.nodes[1 + draw(NODES)].state = draw(12) ? NODE_UP : draw(2) ? NODE_DOWN : NODE_SILENT;
+        model.leader = draw(model.leader == 0 ? 2 : 8) == 0 ? draw(NODES + 1) : model.leader;
+        cluster_change();
+        if (draw(20) == 0) {
+            nodes_expire_sessions();
+        }
+    }
+    model.fault_period = 0;
+    model.leader = 1 + draw(NODES - 1);
+    set_all_nodes(true);
+    run_until_complete();
+    run_for(RECOVERY_MS);
+    order_model_check();
+    start_ordered_calls(60, false);
+    run_until_complete();
+    REQUIRE(order_model_check() == 0, "calls succeed after the faults");
+}
+
+TEST(calls_on_one_key_keep_their_order) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(150, 1000); seed++) {
+        draw_large_model(seed, seed % 4 != 0);
+        model.login = LOGIN_NONE;
+        run_round(run_ordered_calls);
+    }
+}
+
+static void run_long_chains(void) {
+    enum { CALLS = 200 };
+    open_ordered_handles();
+    model.ordered_call_ms = 400;
+    uint64_t began_ms = clock_now_ms();
+    for (unsigned i = 0; i < CALLS; i++) {
+        order_model_call(model.handles[0].project, 0, 0);
+    }
+    while (model.n_pending > 0) {
+        run_for(100);
+    }
+    REQUIRE(clock_now_ms() > began_ms + (uint64_t)2 * DEFAULT_TIMEOUT_MS, "the chain is long");
+    REQUIRE(order_model_check() == 0, "a chain that makes progress does not time out");
+
+    for (unsigned i = 0; i < CALLS; i++) {
+        order_model_call(model.handles[0].project, 0, 0);
+    }
+    run_for(SLOW_MS);
+    model.outage_error = "-TRYAGAIN later";
+    run_for(DEFAULT_TIMEOUT_MS + SLOW_MS);
+    REQUIRE(model.n_pending == 0 && order_model_check() > 0, "a chain that is stuck times out");
+
+    model.outage_error = NULL;
+    for (unsigned i = 0; i < CALLS; i++) {
+        order_model_call(model.handles[0].project, 0, SLOW_MS);
+    }
+    run_for(SLOW_MS + 100);
+    REQUIRE(model.n_pending == 0 && order_model_check() > 0, "a call keeps its own timeout");
+}
+
+TEST(the_default_timeout_does_not_limit_the_length_of_a_chain) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(5, 40); seed++) {
+        draw_large_model(seed, true);
+        model.login = LOGIN_NONE;
+        run_round(run_long_chains);
+    }
+}
+
 TEST(watches_are_limited_per_project_and_in_total) {
     draw_model(tests_seed());
     model.login = LOGIN_NONE;
