@@ -36,8 +36,6 @@ class Uploads {
    * @param {() => Promise<boolean>} send resolves to whether a node has answered, and never rejects
    */
   run(project, size, waitMaxMs, send) {
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer;
     /** @type {Upload} */
     const upload = {
       charge: Math.min(size, CHARGE_MAX),
@@ -47,16 +45,16 @@ class Uploads {
         void send().then((isAnswered) => this.#end(upload, isAnswered ? now() - began : undefined));
       },
     };
-    if (size < LARGE_SIZE) {
-      upload.start();
-      return;
-    }
-    timer = setTimeout(() => {
+    const timer = size < LARGE_SIZE ? undefined : setTimeout(() => {
       this.#stopWaiting(project, upload);
       upload.start();
     }, waitMaxMs);
-    this.#waiting.set(project, (this.#waiting.get(project) ?? new Set()).add(upload));
-    this.#startWaiting();
+    if (size < LARGE_SIZE) {
+      upload.start();
+    } else {
+      this.#waiting.set(project, (this.#waiting.get(project) ?? new Set()).add(upload));
+      this.#startWaiting();
+    }
   }
 
   /**

@@ -111,12 +111,15 @@ test('random unawaited calls and updates have the results of awaited ones', asyn
     let seed = run;
     const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
     const [[kv], [reference]] = [handles('p'), handles('p')];
-    const [results, expected] = [[], []];
+    const results = [];
+    const expected = [];
+    /** @type {any[][]} */
     const calls = Array.from({ length: 40 }, () => [makers[below(makers.length)], 'abc'[below(3)], 'abc'[below(3)]]);
-    for (const [make, ...keys] of [...calls, [(each) => each.getMany([...'abc'])]]) {
+    calls.push([(each) => each.getMany([...'abc'])]);
+    for (const [make, ...keys] of calls) {
       expected.push(await make(reference, ...keys));
     }
-    for (const [make, ...keys] of [...calls, [(each) => each.getMany([...'abc'])]]) {
+    for (const [make, ...keys] of calls) {
       results.push(make(kv, ...keys));
       for (let ticks = below(4) === 0 ? below(20) : 0; ticks > 0; ticks--) {
         await undefined;
