@@ -4,7 +4,6 @@
 
 const { concat, toText } = require('./bytes.js');
 const { Failure } = require('./fetch-failure.js');
-const { Uploads } = require('./fetch-uploads.js');
 const { StoreEvent } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { setTimeout } = require('./runtime.js');
@@ -52,7 +51,6 @@ async function backOff(failures) {
 class Nodes {
   /** @type {boolean | undefined} */
   hasAfter; // whether the cluster supports ONCE ... AFTER, if that is known
-  uploads = new Uploads();
   #fetch;
   #onEvent;
   #uncached = uncachedOptions();

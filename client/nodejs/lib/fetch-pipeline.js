@@ -106,7 +106,7 @@ class Pipeline {
         while (this.#queued.size > 0 && this.#inFlight < REQUESTS_MAX) {
           const batch = this.#takeBatch();
           if (batch.length > 0) {
-            this.#upload(batch);
+            void this.#run(batch);
           }
         }
       });
@@ -188,32 +188,9 @@ class Pipeline {
   }
 
   /** @param {Attempt[]} batch */
-  #upload(batch) {
-    let size = 0;
-    let timeout = Infinity;
-    for (const { call } of batch) {
-      size += call.size;
-      timeout = Math.min(timeout, call.timeout);
-    }
-    this.#inFlight++;
-    // Half of the timeout remains for the request itself.
-    this.#nodes.uploads.run(this.scope.name ?? '', size, timeout / 2, async () => {
-      // A call that has ended meanwhile was reported as not done.
-      batch.forEach(({ call, reject }) => call.isOver && reject(cancelled()));
-      const remaining = batch.filter(({ call }) => !call.isOver);
-      const isAnswered = remaining.length > 0 && (await this.#run(remaining));
-      this.#inFlight--;
-      this.#schedule();
-      return isAnswered;
-    });
-  }
-
-  /**
-   * Resolves to whether the node has answered.
-   * @param {Attempt[]} batch
-   */
   async #run(batch) {
     const node = batch[0].call.pinnedNode ?? this.#retryNode ?? this.#nodes.current;
+    this.#inFlight++;
     try {
       const replies = await this.#exchange(node, batch.map(({ call }) => call));
       for (const { call, resolve, reject } of batch) {
@@ -227,7 +204,6 @@ class Pipeline {
           reject(Failure.ofReply(error));
         }
       }
-      return true;
     } catch (error) {
       const failure = /** @type {Failure} */ (error);
       // One call can make a whole request fail, or its response too large. Alone, each call gets its own result.
@@ -242,8 +218,9 @@ class Pipeline {
         call.hasSpoiledRequest ||= isSpoiled;
         reject(repeats ? new Failure('BUSY', failure.message, failure.mayHaveRun) : failure);
       }
-      return false;
     }
+    this.#inFlight--;
+    this.#schedule();
   }
 
   /**
