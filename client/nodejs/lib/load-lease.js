@@ -121,10 +121,11 @@ class LoadLease {
     }
   }
 
-  // Resolves to false if the lease is certainly lost, or if no later attempt can succeed.
+  // Resolves to false if the lease is certainly lost, or if no later attempt can succeed. The command has the form of a
+  // lock's renewal, so it does not wait for the polls of other guests that share the host's kv (see isRenewal()).
   #renew() {
-    return this.#link.ask(['SET', this.#name, this.#holder, 'IFEQ', this.#holder, 'PX', TTL_MS])
-      .then((reply) => reply !== null, (error) => error.retryable || error.outcome === 'unknown');
+    return this.#link.ask(['ATOMIC', 'EQUAL', this.#name, this.#holder, 'EXPIRE', this.#name, 'PX', TTL_MS])
+      .then((reply) => Array.isArray(reply), (error) => error.retryable || error.outcome === 'unknown');
   }
 
   /**

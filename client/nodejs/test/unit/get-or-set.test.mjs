@@ -4,6 +4,8 @@ import { advance } from '../lib/simulated-time.mjs';
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
+import footprint from '../../lib/footprint.js';
+import guestLink from '../../lib/guest-link.js';
 import { connectGuest } from '../../lib/guest.mjs';
 import { serveKv } from '../../lib/host.mjs';
 import { createMemoryKv } from '../../lib/memory.mjs';
@@ -126,4 +128,19 @@ test('many loads at once leave room for the locks of a sandbox', async (context)
   await (await kv.lock('lock')).unlock();
   loader.finish(1);
   assert.deepEqual(await Promise.all(calls), Array(100).fill(1));
+});
+
+test("a loader's renewals do not wait for other calls", async (context) => {
+  const { kv } = await sandbox(context, createMemoryKv());
+  const loader = slowLoader();
+  const call = observe(kv.getOrSet('key', loader.load));
+  await loader.started;
+  const requests = context.mock.method(guestLink.GuestLink.prototype, 'takeRequest');
+  await advance(2000);
+  const renewals = requests.mock.calls.map(({ result }) => result.commands);
+  assert.ok(renewals.length >= 3);
+  assert.deepEqual(renewals.flatMap((commands) => footprint.footprintOf(commands).uses), []);
+  loader.finish('once');
+  await advance(0);
+  assert.deepEqual(call, { result: 'once' });
 });
