@@ -514,7 +514,8 @@ class Kv {
       project: this.name,
       key,
       place,
-      read: (left) => this.#running.asUpdateRequest(() => this.getVersioned(key, left)),
+      read: (left) => this.#running.asUpdateRequest(() => this.#getVersioned(key, left, toSame)),
+      decode: (pair) => toVersionedString(pair, key),
       write: (version, value, left) => {
         const text = this.#encode(value, key);
         return this.#running.asUpdateRequest(() => this.#replace(key, version, text, ttlMs, left));

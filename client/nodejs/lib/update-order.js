@@ -29,6 +29,8 @@ const WAITING_SIZE_MAX = 256 * 1024 * 1024;
  * @typedef {object} UpdatePlace
  * @property {Promise<void> | undefined} granted absent if the update need not wait
  * @property {{ writeMs: number }} queue
+ * @property {(send: () => Promise<unknown>) => Promise<unknown>} read calls `send` unless an earlier read still serves
+ * @property {() => void} beginWrite
  * @property {(run: () => any) => unknown} runFunction
  * @property {() => void} end must be called once
  */
@@ -38,6 +40,11 @@ class Place {
   /** @type {Place[]} */
   followers = [];
   start = () => {};
+  position = 0;
+  // Functions that throw, as when an item is sold out, would otherwise take a round trip each. An update that does not
+  // write therefore passes its read on to the next one, if that had been called when the read was sent.
+  /** @type {{ reply: unknown, lastPosition: number } | undefined} */
+  read;
 
   /**
    * @param {string[]} ids of its keys
@@ -76,6 +83,7 @@ class UpdateOrder {
   #lastClear;
   /** @type {Map<string, UpdatedKey>} */
   #keys = new Map();
+  #lastPosition = 0;
   #waiting = 0;
   #waitingSize = 0;
   #onIdle;
@@ -103,6 +111,7 @@ class UpdateOrder {
   #add(footprint, size) {
     const predecessors = new Set([...select(this.#last, footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
     const place = new Place(idsOf(footprint), predecessors.size, size);
+    place.position = ++this.#lastPosition;
     if (predecessors.size > 0) {
       if (this.#waiting >= WAITING_MAX || this.#waitingSize + size > WAITING_SIZE_MAX) {
         throw errorFor('BUSY', 'too many calls are waiting for an update() that is still running; await it first');
@@ -139,6 +148,7 @@ class UpdateOrder {
         if (--follower.predecessors === 0) {
           this.#waiting--;
           this.#waitingSize -= follower.size;
+          follower.read = follower.isHolding && follower.position <= (place.read?.lastPosition ?? 0) ? place.read : undefined;
           follower.start();
           if (!follower.isHolding) {
             leaving.push(follower);
@@ -197,6 +207,11 @@ class UpdateOrder {
     return {
       granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
       queue: key,
+      read: async (send) => {
+        const lastPosition = this.#lastPosition;
+        return (place.read ??= { reply: await send(), lastPosition }).reply;
+      },
+      beginWrite: () => (place.read = undefined),
       runFunction: (run) => this.#runFunction(key, run),
       end: () => {
         if (--key.updates === 0) {

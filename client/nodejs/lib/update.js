@@ -17,7 +17,8 @@ const { hasQueue, PATIENCE_MS, queueId, Turn } = require('./turns.js');
  * @property {string} project
  * @property {string} key
  * @property {import('./update-order.js').UpdatePlace} place among the calls of the kv
- * @property {(limits: Limits) => Promise<{ value: unknown, version: number } | null>} read
+ * @property {(limits: Limits) => Promise<unknown>} read
+ * @property {(reply: unknown) => { value: unknown, version: number } | null} decode gives each function its own value
  * @property {(version: number, value: unknown, limits: Limits) => Promise<boolean>} write
  */
 
@@ -42,7 +43,7 @@ function waitFor({ granted }, { signal, timeout }) {
  * @param {(value: unknown) => unknown} change
  * @param {Limits} limits
  */
-async function update({ link, project, key, place, read, write }, change, { signal, timeout }) {
+async function update({ link, project, key, place, read, decode, write }, change, { signal, timeout }) {
   const id = queueId(project, key);
   const deadline = now() + timeout;
   const left = () => ({ signal, timeout: Math.max(1, deadline - now()) });
@@ -67,7 +68,7 @@ async function update({ link, project, key, place, read, write }, change, { sign
       if (hostTurn !== undefined && !((await waitFor(hostTurn, left())) && hasTime())) {
         break;
       }
-      const old = await read(left());
+      const old = decode(await place.read(() => read(left())));
       patience = turn && setTimeout(endTurn, PATIENCE_MS);
       const value = await abortable(place.runFunction(() => change(old === null ? null : old.value)), signal);
       clearTimeout(patience);
@@ -75,6 +76,7 @@ async function update({ link, project, key, place, read, write }, change, { sign
         break;
       }
       const began = now();
+      place.beginWrite();
       const isStored = await write(old?.version ?? 0, value, left());
       slowest = Math.max(slowest, now() - began);
       for (const queue of turn === undefined ? [place.queue] : [place.queue, turn.queue]) {

@@ -101,10 +101,31 @@ test('an eventual read does not wait for an update', async () => {
   assert.deepEqual(await Promise.all([kv.update('n', add), kv.get('n'), kv.incr('n')]), [1, null, 2]);
 });
 
+function refuse(seen) {
+  throw Object.assign(new Error('refused'), { seen });
+}
+
+test('updates that do not write share a read, unless it is older than the call', async (context) => {
+  const [kv, other] = handles('p', 'p');
+  await kv.set('list', [1]);
+  const requests = context.mock.method(linkModule.MemoryLink.prototype, 'add');
+  const pop = () => kv.update('list', (list) => refuse(list.pop())).catch(({ seen }) => seen);
+  assert.deepEqual(await Promise.all(Array.from({ length: 100 }, pop)), Array(100).fill(1));
+  assert.equal(requests.mock.callCount(), 2);
+  let late;
+  await kv.update('list', () => {
+    void other.set('list', [2]);
+    late = pop();
+    refuse();
+  }).catch(() => {});
+  assert.equal(await late, 2);
+});
+
 test('random unawaited calls and updates have the results of awaited ones', async () => {
   const makers = [
     (kv, key) => kv.update(key, add), (kv, key) => kv.update(key, async (n) => add(n) * 2), (kv, key) => kv.incr(key), (kv, key) => kv.get(key),
     (kv, key) => kv.delete(key), (kv, key, other) => kv.getMany([key, other]), (kv, key, other) => kv.setMany({ [key]: 1, [other]: 2 }),
+    (kv, key) => kv.update(key, refuse).catch(({ seen }) => seen), (kv, key) => kv.update(key, refuse).catch(({ seen }) => seen),
     (kv, key) => kv.deletePrefix(key).then(() => 0), (kv, key, other) => key === other && kv.clear(),
   ];
   for (let run = 1; run <= 200; run++) {
