@@ -2,6 +2,7 @@
 //
 // The function of an update may itself await a call that waits here, and nothing reveals whether it does. While such a
 // function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
+// A waiting call on several keys can pass the wait on to any key, so while there is one, a call on any key does the same.
 // Released updates stay correct because of their version check, and all other calls keep their order.
 'use strict';
 
@@ -41,6 +42,7 @@ class Place {
   followers = [];
   start = () => {};
   position = 0;
+  isWide = false; // It joins the queues of several keys.
   // Functions that throw, as when an item is sold out, would otherwise take a round trip each. An update that does not
   // write therefore passes its read on to the next one, if that had been called when the read was sent.
   /** @type {{ reply: unknown, lastPosition: number } | undefined} */
@@ -83,6 +85,9 @@ class UpdateOrder {
   #lastClear;
   /** @type {Map<string, UpdatedKey>} */
   #keys = new Map();
+  /** @type {Set<UpdatedKey>} */
+  #pending = new Set(); // the keys that have a pending function and may have holders
+  #wideWaiting = 0;
   #lastPosition = 0;
   #waiting = 0;
   #waitingSize = 0;
@@ -119,10 +124,14 @@ class UpdateOrder {
       this.#waiting++;
       this.#waitingSize += size;
       predecessors.forEach((other) => other.followers.push(place));
-      for (const key of select(this.#keys, footprint).filter(({ functions }) => functions > 0)) {
-        // By then, a synchronous function has returned.
-        void Promise.resolve().then(() => key.functions > 0 && this.#release(key, [...key.holders]));
+      for (const key of this.#wideWaiting > 0 ? this.#pending : select(this.#keys, footprint)) {
+        if (this.#pending.delete(key)) {
+          // By then, a synchronous function has returned.
+          void Promise.resolve().then(() => key.functions > 0 && this.#release(key, [...key.holders]));
+        }
       }
+      place.isWide = footprint.clears === true || place.ids.some((id) => id !== place.ids[0]);
+      this.#wideWaiting += Number(place.isWide);
     }
     if (footprint.clears) {
       this.#last.clear();
@@ -147,6 +156,7 @@ class UpdateOrder {
       for (const follower of place.followers.splice(0)) {
         if (--follower.predecessors === 0) {
           this.#waiting--;
+          this.#wideWaiting -= Number(follower.isWide);
           this.#waitingSize -= follower.size;
           follower.read = follower.isHolding && follower.position <= (place.read?.lastPosition ?? 0) ? place.read : undefined;
           follower.start();
@@ -204,6 +214,7 @@ class UpdateOrder {
     key.updates++;
     key.holders.add(place);
     place.isHolding = true;
+    this.#countFunctions(key, 0);
     return {
       granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
       queue: key,
@@ -224,15 +235,28 @@ class UpdateOrder {
 
   /**
    * @param {UpdatedKey} key
+   * @param {number} change
+   */
+  #countFunctions(key, change) {
+    key.functions += change;
+    if (key.functions > 0) {
+      this.#pending.add(key);
+    } else {
+      this.#pending.delete(key);
+    }
+  }
+
+  /**
+   * @param {UpdatedKey} key
    * @param {() => any} run
    */
   #runFunction(key, run) {
     let result;
-    key.functions++;
+    this.#countFunctions(key, 1);
     try {
       result = run();
     } finally {
-      key.functions--;
+      this.#countFunctions(key, -1);
     }
     if (typeof result?.then !== 'function') {
       return result;
@@ -240,14 +264,14 @@ class UpdateOrder {
     let isPending = true;
     const stopCounting = () => {
       clearTimeout(timer);
-      key.functions -= isPending ? 1 : 0;
+      this.#countFunctions(key, isPending ? -1 : 0);
       isPending = false;
     };
     const timer = setTimeout(() => {
       stopCounting();
       this.#release(key, [...key.holders]);
     }, PATIENCE_MS);
-    key.functions++;
+    this.#countFunctions(key, 1);
     return Promise.resolve(result).finally(stopCounting);
   }
 }

@@ -77,6 +77,17 @@ test('functions that read their own key need no time and keep their turns', asyn
   assert.ok(await kv.get('n') === 200 && attempts < 400, `${attempts} attempts`);
 });
 
+test('a function that uses another key needs no time, even if a waiting call joins the two keys', async () => {
+  const [kv] = handles('p');
+  for (const join of [() => kv.getMany(['n', 'other']), () => kv.clear()]) {
+    let isDone = false;
+    const calls = Promise.all([kv.update('n', (n) => kv.get('other').then(() => add(n))), join()]).then(() => (isDone = true));
+    await advance(0);
+    assert.ok(isDone);
+    await calls;
+  }
+});
+
 test('a call that a synchronous function makes follows the update', async () => {
   const [kv] = handles('p');
   let inner;
