@@ -6,6 +6,7 @@ const { byteLength, fromText } = require('./bytes.js');
 const { closed, NO_GUEST, openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
+const { GuestDeposits } = require('./guest-deposits.js');
 const { GuestTurns } = require('./guest-turns.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
@@ -109,6 +110,10 @@ class GuestLink extends CommandLink {
   /** @type {Set<Drain> | undefined} */
   #drains;
   #stopTicks = () => {};
+  #deposits = new GuestDeposits((message) => this.#post(message));
+  /** @type {{ id: number, isCopy: boolean } | undefined} */
+  #deposit; // the one that the request being added belongs to
+  mayHoldCalls = false; // An older host takes no deposits and keeps no order, so calls do not wait for an update().
   closed = false;
   timeout = 0;
   /** @type {Map<number, { told: (type: number, event: unknown[]) => void }>} */
@@ -178,6 +183,7 @@ class GuestLink extends CommandLink {
     this.#limits = message.limits;
     this.timeout = message.timeout;
     this.turns.limit = message.turns === true ? message.limits.maxCalls : 0;
+    this.mayHoldCalls = message.deposits === true;
     seedIds(message.seed ?? '');
     if (!hasTimers && message.seed === undefined) {
       this.close(new KvError('UNSUPPORTED', 'this sandbox has no timers, and its host cannot provide them; upgrade invoke-kv in the host'));
@@ -246,18 +252,47 @@ class GuestLink extends CommandLink {
    * @param {(value: any) => unknown} decode
    */
   add(op, project, timeout, size, valueSize, number, extra, resolve, reject, decode) {
-    const id = ++this.#lastId;
+    const deposit = this.#deposit;
+    this.#deposit = undefined; // Sending can run other code.
+    const id = deposit?.id ?? ++this.#lastId;
+    const fail = deposit === undefined ? reject : (/** @type {unknown} */ error) => reject(this.#deposits.withdraw(id, error));
     try {
       const { commands, asBytes } = this.takeRequest(op, size, valueSize, number, extra);
       const linearizable = project === LINEARIZABLE || undefined;
       const request = op === Op.TRANSACTION
         ? { type: 'transaction', commands: toWire(commands), linearizable }
         : { type: 'command', words: toWire(commands[0]), linearizable };
-      this.#call(id, request, timeout || this.timeout, READS.has(op), asBytes, decode, resolve, reject);
+      if (!deposit?.isCopy) {
+        this.#call(id, request, timeout || this.timeout, READS.has(op), asBytes, decode, resolve, fail);
+      } else if (!READS.has(op) && !this.closed && this.#queuedBytes === 0) {
+        this.#deposits.add(id, request, byteLength(JSON.stringify(request)) + ENVELOPE_BYTES, this.#limits);
+      }
     } catch (error) {
-      reject(error);
+      fail(error);
     }
     return id;
+  }
+
+  /**
+   * Deposits a copy of a request that must wait in the kv. The caller later passes the request itself to `redeem`, or
+   * its error to `withdraw`.
+   * @param {() => void} addCopy calls add()
+   */
+  deposit(addCopy) {
+    const id = ++this.#lastId;
+    const run = (/** @type {() => void} */ add, /** @type {boolean} */ isCopy) => {
+      this.#deposit = { id, isCopy };
+      try {
+        add();
+      } finally {
+        this.#deposit = undefined;
+      }
+    };
+    run(addCopy, true);
+    return {
+      redeem: (/** @type {() => void} */ add) => run(add, false),
+      withdraw: (/** @type {unknown} */ error) => this.#deposits.withdraw(id, error),
+    };
   }
 
   /**
@@ -376,6 +411,7 @@ class GuestLink extends CommandLink {
    * @param {number} timeLeft
    */
   #send(id, call, timeLeft) {
+    this.#deposits.delete(id);
     this.#sent.set(id, call);
     this.#sentBytes += call.bytes;
     this.#watchdog.watch(call.deadline);

@@ -46,6 +46,9 @@ class Session {
   /** @type {Map<number, Promise<void>>} */
   #calls = new Map();
   #callBytes = 0;
+  /** @type {Map<number, { text: string, bytes: number }>} */
+  #deposits = new Map(); // see guest-deposits.js; they are kept as text, whose size the limit bounds
+  #depositBytes = 0;
   /** @type {Map<number, ForwardedWatch>} */
   #watches = new Map();
   /** @type {Map<number, { key: string, value: string }>} */
@@ -102,8 +105,10 @@ class Session {
     this.#channel.close();
     this.#watches.forEach((watch) => watch.close());
     this.#turns.close();
+    const deposited = [...this.#deposits.values()].map(({ text }) => new Promise((resolve) => resolve(this.#run(JSON.parse(text).request))));
+    this.#deposits.clear();
     // A call in flight may still take a lock. A lock that cannot be released expires, because nobody renews it.
-    await Promise.all(this.#calls.values());
+    await Promise.allSettled([...this.#calls.values(), ...deposited]);
     await Promise.allSettled([...this.#locks.values()].map(({ key, value }) => this.#project.command(['DELEX', key, 'IFEQ', value])));
     this.#resolveClosed(reason);
   }
@@ -151,15 +156,40 @@ class Session {
         this.#watches.delete(id);
         this.#locks.delete(id);
         this.#turns.cancel(id);
+        this.#dropDeposit(id);
       } else if (!Number.isSafeInteger(id) || this.#isInUse(id)) {
         throw new TypeError('a request needs an integer ID that is not in use');
       } else {
         this.#highestId = Math.max(this.#highestId, id);
-        this.#request(message, Buffer.byteLength(text));
+        this.#dropDeposit(id);
+        if (type === 'deposit') {
+          this.#addDeposit(id, text);
+        } else {
+          this.#request(message, Buffer.byteLength(text));
+        }
       }
     } catch (error) {
       void this.#end(new KvError('PROTOCOL', `invalid message: ${/** @type {Error} */ (error).message}`));
     }
+  }
+
+  /**
+   * @param {number} id
+   * @param {string} text
+   */
+  #addDeposit(id, text) {
+    const bytes = Buffer.byteLength(text);
+    if (this.#deposits.size >= this.#limits.maxCalls || this.#depositBytes + bytes > this.#limits.maxMessageBytes) {
+      throw new RangeError('the deposits of the sandbox exceed maxCalls or maxMessageBytes');
+    }
+    this.#deposits.set(id, { text, bytes });
+    this.#depositBytes += bytes;
+  }
+
+  /** @param {number} id */
+  #dropDeposit(id) {
+    this.#depositBytes -= this.#deposits.get(id)?.bytes ?? 0;
+    this.#deposits.delete(id);
   }
 
   /**
@@ -188,7 +218,7 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    const features = { turns: true, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
+    const features = { turns: true, deposits: true, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
     this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), ...features }));
   }
 
@@ -215,19 +245,25 @@ class Session {
     }
   }
 
+  /** @param {Message} request */
+  #run({ type, words, commands, timeout, linearizable }) {
+    const project = linearizable === true ? this.#project.linearizable() : this.#project;
+    return type === 'command'
+      ? project.relay(parseCommand(words, false), { timeout })
+      : project.transaction(parseTransaction(commands), { timeout });
+  }
+
   /**
    * @param {Message} message
    * @param {number} bytes
    */
-  #call({ type, id, words, commands, timeout, linearizable }, bytes) {
+  #call(message, bytes) {
+    const { id } = message;
     const { maxCalls, maxMessageBytes } = this.#limits;
     if (this.#calls.size >= maxCalls || this.#callBytes + bytes > maxMessageBytes) {
       throw busy(this.#calls.size >= maxCalls ? 'maxCalls' : 'maxMessageBytes');
     }
-    const project = linearizable === true ? this.#project.linearizable() : this.#project;
-    const reply = type === 'command'
-      ? project.relay(parseCommand(words, false), { timeout })
-      : project.transaction(parseTransaction(commands), { timeout });
+    const reply = this.#run(message);
     this.#callBytes += bytes;
     const release = () => {
       this.#calls.delete(id);

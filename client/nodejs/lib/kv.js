@@ -800,7 +800,7 @@ class Kv {
     const footprint = this.#running.precede(commands);
     const isEventualRead = this.#isEventual && commands.length === 1 && commands[0][0] !== 'ATOMIC' &&
       footprint !== undefined && !footprint.clears && !footprint.uses.some(isWrite);
-    return isEventualRead ? undefined : footprint;
+    return isEventualRead || this.#batch.mayHoldCalls === false ? undefined : footprint;
   }
 
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
@@ -817,8 +817,23 @@ class Kv {
   }
 
   #hold(footprint, op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
-    const send = (left) => this.#send(op, key, value, number, extra, left, signal, resolve, reject, decode);
-    this.#running.updates.hold(footprint, { size: key.length + value.length, timeout, signal }, send, reject);
+    const send = (left, abort, fail) => this.#send(op, key, value, number, extra, left, abort, resolve, fail, decode);
+    this.#sendAfterUpdates(footprint, { size: key.length + value.length, timeout, signal }, send, reject);
+  }
+
+  // A guest leaves a copy with its host, so that the call is not lost if the guest ends first.
+  #sendAfterUpdates(footprint, limits, send, reject) {
+    let deposit;
+    const start = (left) => {
+      const add = () => send(left, limits.signal, reject);
+      return deposit === undefined ? add() : deposit.redeem(add);
+    };
+    this.#running.updates.hold(footprint, limits, start, (error) => reject(deposit === undefined ? error : deposit.withdraw(error)));
+    try {
+      deposit = this.#batch.deposit?.(() => send(0, undefined, toNothing));
+    } catch {
+      // The request is too large. It fails in the same way when it is sent.
+    }
   }
 
   #send(op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
@@ -844,8 +859,8 @@ class Kv {
       return;
     }
     const { size, replay } = record(write);
-    const send = (left) => this.#sendPieces(op, n, replay, left, signal, resolve, reject, decode, extra);
-    this.#running.updates.hold(footprint, { size, timeout, signal }, send, reject);
+    const send = (left, abort, fail) => this.#sendPieces(op, n, replay, left, abort, resolve, fail, decode, extra);
+    this.#sendAfterUpdates(footprint, { size, timeout, signal }, send, reject);
   }
 
   #sendPieces(op, n, write, timeout, signal, resolve, reject, decode, extra) {

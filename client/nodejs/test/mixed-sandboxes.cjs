@@ -70,6 +70,15 @@ for (const [host, guest] of [['current', 'earlier'], ['earlier', 'current']]) {
     await assert.rejects(kv.get('a'), { code: 'CLOSED' });
   });
 
+  test(`${guest} guest, ${host} host: a write after an update survives the end of the guest`, async (context) => {
+    const { direct, start } = startHost(context, host);
+    const { kv, session } = await start(guest, true);
+    const calls = Promise.allSettled([kv.update('a', () => 1), kv.set('a', 2)]);
+    kv.close();
+    await Promise.all([calls, session.closed]);
+    assert.equal(await direct.get('a'), 2);
+  });
+
   test(`${host} host: guests of both releases compete for a key and a lock`, async (context) => {
     const { direct, start } = startHost(context, host);
     const guests = await Promise.all(Array.from({ length: 8 }, (_, i) => start(i % 2 ? guest : host, i % 4 < 2)));

@@ -122,3 +122,37 @@ test('the result of drain() serves as an exit status', () => {
   const { status, stderr } = spawnSync(process.execPath, ['-e', program], { cwd: new URL('../../lib', import.meta.url), encoding: 'utf8' });
   assert.equal(status, 0, stderr);
 });
+
+// Without drain(), each of these calls stops halfway, but it must not take the guest's later writes with it.
+for (const [name, start] of Object.entries({
+  'update()': (guest) => guest.update('a', () => 1),
+  'getOrSet()': (guest) => guest.getOrSet('a', () => 1),
+  'deletePrefix()': (guest) => guest.deletePrefix('a'),
+  'setStream()': (guest) => guest.setStream('a', ['1']),
+})) {
+  test(`the writes that follow ${name} survive the end of the guest`, async () => {
+    const { kv, session, guest } = await pair();
+    void start(guest).catch(() => {});
+    const writes = Promise.allSettled([guest.set('a', 5), guest.setMany({ a: 6, b: 7 }, { timeout: 1000 }), guest.incr('b', 1, 60000)]);
+    guest.close();
+    await session.closed;
+    assert.deepEqual(await kv.getMany(['a', 'b']), [6, 8]);
+    assert.deepEqual((await writes).map((/** @type {any} */ { reason }) => reason.code), Array(3).fill('UNKNOWN_OUTCOME'));
+  });
+}
+
+test('the host does not run a waiting write that was later sent, aborted or refused', async () => {
+  const { kv, session, guest } = await pair();
+  const abort = new AbortController();
+  const calls = Promise.allSettled([
+    guest.update('a', () => 1), guest.incr('a', 1000, { signal: abort.signal }), ...Array.from({ length: 100 }, () => guest.incr('a')),
+  ]);
+  abort.abort();
+  await calls;
+  void guest.update('a', never).catch(() => {});
+  void guest.command(['FLUSHALL', 'no such option']).catch(() => {});
+  void guest.incr('a').catch(() => {});
+  guest.close();
+  assert.equal((await session.closed).code, 'CLOSED');
+  assert.equal(await kv.get('a'), 102);
+});
