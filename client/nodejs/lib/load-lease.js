@@ -27,6 +27,7 @@ class LoadLease {
   #name;
   #holder = uniqueId();
   #mayBeHeld = false;
+  #sentAt = 0; // of the latest request that sets the TTL, which runs while the reply is on its way
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   #untrack = () => {};
@@ -66,6 +67,7 @@ class LoadLease {
     const wasHeld = this.#mayBeHeld;
     const isFree = wasHeld ? ['EQUAL', this.#name, this.#holder] : ['CHECK', this.#name, '0'];
     this.#mayBeHeld = true;
+    this.#sentAt = now();
     try {
       const reply = await this.#link.ask(['ATOMIC', 'CHECK', this.#key, '0', ...isFree, 'SET', this.#name, this.#holder, 'PX', TTL_MS], limits);
       if (Array.isArray(reply)) {
@@ -91,7 +93,7 @@ class LoadLease {
   keep(ms, onEnd) {
     const end = now() + ms;
     const schedule = () => {
-      this.#timer = setTimeout(() => void renew(), RENEW_MS);
+      this.#timer = setTimeout(() => void renew(), Math.max(1, this.#sentAt + RENEW_MS - now()));
       this.#timer.unref?.();
     };
     const renew = async () => {
@@ -124,6 +126,7 @@ class LoadLease {
   // Resolves to false if the lease is certainly lost, or if no later attempt can succeed. The command has the form of a
   // lock's renewal, so it does not wait for the polls of other guests that share the host's kv (see isRenewal()).
   #renew() {
+    this.#sentAt = now();
     return this.#link.ask(['ATOMIC', 'EQUAL', this.#name, this.#holder, 'EXPIRE', this.#name, 'PX', TTL_MS])
       .then((reply) => Array.isArray(reply), (error) => error.retryable || error.outcome === 'unknown');
   }

@@ -130,6 +130,20 @@ test('many loads at once leave room for the locks of a sandbox', async (context)
   assert.deepEqual(await Promise.all(calls), Array(100).fill(1));
 });
 
+test('a loader keeps its lease if replies take most of its TTL', async (context) => {
+  const [slow, other] = await sandboxes(context, 2);
+  const emit = slow.port.emit.bind(slow.port);
+  slow.port.emit = (...event) => setTimeout(emit, 2700, ...event);
+  const loader = slowLoader();
+  const calls = [observe(slow.kv.getOrSet('key', loader.load))];
+  await advance(3000);
+  calls.push(...Array.from({ length: 5 }, () => observe(other.kv.getOrSet('key', () => 'again'))));
+  await advance(20000);
+  loader.finish('once');
+  await advance(3000);
+  assert.deepEqual(calls, Array(6).fill({ result: 'once' }));
+});
+
 test("a loader's renewals do not wait for other calls", async (context) => {
   const { kv } = await sandbox(context, createMemoryKv());
   const loader = slowLoader();
