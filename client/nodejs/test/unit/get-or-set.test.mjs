@@ -151,7 +151,7 @@ test("a loader's renewals do not wait for other calls", async (context) => {
   await loader.started;
   const requests = context.mock.method(guestLink.GuestLink.prototype, 'takeRequest');
   await advance(2000);
-  const renewals = requests.mock.calls.map(({ result }) => result.commands);
+  const renewals = requests.mock.calls.map((/** @type {any} */ { result }) => result.commands);
   assert.ok(renewals.length >= 3);
   assert.deepEqual(renewals.flatMap((commands) => footprint.footprintOf(commands).uses), []);
   loader.finish('once');

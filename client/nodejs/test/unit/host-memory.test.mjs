@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import v8 from 'node:v8';
 import vm from 'node:vm';
 import { serveKv } from '../../lib/host.mjs';
+import linkModule from '../../lib/memory-link.js';
 import { createMemoryKv } from '../../lib/memory.mjs';
 
 v8.setFlagsFromString('--expose-gc');
@@ -27,16 +28,18 @@ const MESSAGES = [
   { type: 'timer', delay: 60000 },
   { type: 'bye' },
 ];
+// The host has to keep a deposit whole, so the limits of the session apply instead.
+const DEPOSIT = { type: 'deposit', request: { type: 'command', words: ['INCRBY', 'n', '1'] } };
 
 const pathsOf = (value) => (typeof value === 'object' ? Object.keys(value).flatMap((name) => pathsOf(value[name]).map((path) => [name, ...path])) : [[]]);
 /** @type {(value: any, path: string[], text: string) => unknown} */
 const replaced = (value, [name, ...rest], text) =>
   (name === undefined ? text : Object.assign(structuredClone(value), { [name]: replaced(value[name], rest, text) }));
 
-function startSession(kv) {
+function startSession(kv, limits = {}) {
   const replies = [];
   const port = Object.assign(new EventEmitter(), { postMessage: ({ invokeKv }) => replies.push(JSON.parse(invokeKv)) });
-  const session = serveKv(kv, port);
+  const session = serveKv(kv, port, limits);
   const send = (message, tag = 'tag') => port.emit('message', structuredClone({ invokeKv: JSON.stringify(message), session: tag }));
   return { replies, send, session };
 }
@@ -63,7 +66,7 @@ async function assertNotKept(what, play) {
 test('these tests cover every documented message of a guest', () => {
   const manual = fs.readFileSync(new URL('../../../../docs/sandboxes.md', import.meta.url), 'utf8');
   const [table] = manual.slice(manual.indexOf('| From the guest')).split('\n\n');
-  assert.deepEqual(new Set(MESSAGES.map(({ type }) => type)), new Set(table.match(/(?<=^\| `)\w+/gm)));
+  assert.deepEqual(new Set([...MESSAGES, DEPOSIT].map(({ type }) => type)), new Set(table.match(/(?<=^\| `)\w+/gm)));
 });
 
 for (const message of MESSAGES) {
@@ -78,6 +81,26 @@ for (const message of MESSAGES) {
     }
   });
 }
+
+test('deposits are limited in number and in bytes', async () => {
+  for (const [padding, accepted] of /** @type {const} */ ([['', 4], ['x'.repeat(1500), 2]])) {
+    const kv = createMemoryKv();
+    const { send, session } = startSession(kv, { maxCalls: 4, maxMessageBytes: 4096 });
+    send(HELLO);
+    [1, 1, 2, 3, 4, 5].forEach((id) => send({ ...DEPOSIT, id, padding }));
+    assert.deepEqual([(await session.closed).code, await kv.get('n')], ['PROTOCOL', accepted]);
+  }
+});
+
+test('a deposit is checked like any other request', async (context) => {
+  const { send, session } = startSession(createMemoryKv());
+  const requests = context.mock.method(linkModule.MemoryLink.prototype, 'add');
+  send(HELLO);
+  const invalid = [undefined, null, 'text', { type: 'command', words: ['PROJECT', 'LIST'] }, { type: 'transaction', commands: [['INFO']] }];
+  [...invalid, DEPOSIT.request].forEach((request, id) => send({ type: 'deposit', id, request }));
+  await session.close();
+  assert.equal(requests.mock.callCount(), 1);
+});
 
 test('the host keeps no oversized session tag', () => assertNotKept('the tag', (send, text) => send(HELLO, text)));
 
