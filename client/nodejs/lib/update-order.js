@@ -23,6 +23,7 @@ const WAITING_SIZE_MAX = 256 * 1024 * 1024;
  * @property {number} updates those that have not ended
  * @property {Set<Place>} holders the updates that have not been released
  * @property {number} functions how many of their functions are pending
+ * @property {number} spentMs how long their functions have been pending since the last write or the end of patience
  * @property {number} writeMs the average duration of their writes
  */
 
@@ -209,7 +210,7 @@ class UpdateOrder {
   beginUpdate(name) {
     const place = this.#add({ uses: [{ key: name }] }, name.length);
     const [id] = place.ids;
-    const key = this.#keys.get(id) ?? { updates: 0, holders: new Set(), functions: 0, writeMs: 0 };
+    const key = this.#keys.get(id) ?? { updates: 0, holders: new Set(), functions: 0, spentMs: 0, writeMs: 0 };
     this.#keys.set(id, key);
     key.updates++;
     key.holders.add(place);
@@ -222,7 +223,10 @@ class UpdateOrder {
         const lastPosition = this.#lastPosition;
         return (place.read ??= { reply: await send(), lastPosition }).reply;
       },
-      beginWrite: () => (place.read = undefined),
+      beginWrite: () => {
+        place.read = undefined;
+        key.spentMs = 0;
+      },
       runFunction: (run) => this.#runFunction(key, run),
       end: () => {
         if (--key.updates === 0) {
@@ -261,16 +265,20 @@ class UpdateOrder {
     if (typeof result?.then !== 'function') {
       return result;
     }
+    const began = now();
     let isPending = true;
     const stopCounting = () => {
       clearTimeout(timer);
       this.#countFunctions(key, isPending ? -1 : 0);
+      key.spentMs += isPending ? now() - began : 0;
       isPending = false;
     };
+    // Functions that do not write share the patience, because they could all have run at the same time.
     const timer = setTimeout(() => {
       stopCounting();
+      key.spentMs = 0;
       this.#release(key, [...key.holders]);
-    }, PATIENCE_MS);
+    }, Math.max(1, PATIENCE_MS - key.spentMs));
     this.#countFunctions(key, 1);
     return Promise.resolve(result).finally(stopCounting);
   }

@@ -132,6 +132,15 @@ test('updates that do not write share a read, unless it is older than the call',
   assert.equal(await late, 2);
 });
 
+test('slow functions that do not write do not all run one after another', async () => {
+  const [kv] = handles('p');
+  const slowRefusal = () => new Promise((resolve) => setTimeout(resolve, 200, 'seen')).then(refuse);
+  const results = [];
+  Array.from({ length: 40 }, () => kv.update('n', slowRefusal).catch(({ seen }) => results.push(seen)));
+  await advance(500);
+  assert.deepEqual(results, Array(40).fill('seen'));
+});
+
 test('random unawaited calls and updates have the results of awaited ones', async () => {
   const makers = [
     (kv, key) => kv.update(key, add), (kv, key) => kv.update(key, async (n) => add(n) * 2), (kv, key) => kv.incr(key), (kv, key) => kv.get(key),
