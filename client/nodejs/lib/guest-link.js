@@ -3,6 +3,7 @@
 
 const bareTimers = require('./bare-timers.js');
 const { byteLength, fromText } = require('./bytes.js');
+const { CallTable } = require('./call-table.js');
 const { closed, NO_GUEST, openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
@@ -95,8 +96,8 @@ class GuestLink extends CommandLink {
   /** @type {Map<number, Call>} */
   #queued = new Map();
   #queuedBytes = 0;
-  /** @type {Map<number, Call>} */
-  #sent = new Map();
+  /** @type {CallTable<Call>} */
+  #sent = new CallTable();
   #sentBytes = 0;
   #watchdog = new Watchdog((time) => this.#checkSent(time));
   /** @type {Map<number, () => void>} */
@@ -157,7 +158,8 @@ class GuestLink extends CommandLink {
     }).finally(cancelTimer);
   }
 
-  close(reason = sessionEnded()) {
+  /** @param {KvError | string} [reason] a string describes a normal end, whose error usually has no recipient */
+  close(reason) {
     if (this.closed) {
       return;
     }
@@ -166,11 +168,12 @@ class GuestLink extends CommandLink {
       this.#channel.send('{"type":"bye"}'); // At any other time, this would reach the next session's host.
     }
     this.#channel.close();
-    this.#greeting?.reject(reason);
-    this.#queued.forEach((_, id) => this.#remove(id)?.reject(reason));
-    this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, reason)));
+    const error = () => (reason = typeof reason === 'object' ? reason : sessionEnded(reason));
+    this.#greeting?.reject(error());
+    this.#queued.forEach((_, id) => this.#remove(id)?.reject(error()));
+    this.#sent.entries().forEach(([id, call]) => this.#remove(id)?.reject(unanswered(call, error())));
     this.#watchdog.stop();
-    this.watches.forEach((_, id) => this.#endWatch(id, reason));
+    this.watches.forEach((_, id) => this.#endWatch(id, error()));
     this.#locks.forEach((onLost) => onLost());
     this.turns.close();
     this.#drains?.forEach((drain) => drain.stopWaiting());
@@ -227,7 +230,7 @@ class GuestLink extends CommandLink {
         this.#post({ type: 'ack', id });
       } else if (type === 'bye') {
         this.#isHostListening = false;
-        this.close(sessionEnded(`the host ended the session: ${message.message}`));
+        this.close(`the host ended the session: ${message.message}`);
       }
       if (this.#queuedBytes > 0) {
         this.#sendQueued();
@@ -412,7 +415,7 @@ class GuestLink extends CommandLink {
    */
   #send(id, call, timeLeft) {
     this.#deposits.delete(id);
-    this.#sent.set(id, call);
+    this.#sent.add(id, call);
     this.#sentBytes += call.bytes;
     this.#watchdog.watch(call.deadline);
     this.#channel.send(`{"id":${id},"timeout":${Math.max(1, Math.floor(timeLeft))},${call.text.slice(1)}`);
@@ -447,13 +450,14 @@ class GuestLink extends CommandLink {
 
   /** @param {number} id */
   #remove(id) {
-    const call = this.#sent.get(id) ?? this.#queued.get(id);
+    const sent = this.#sent.take(id);
+    const call = sent ?? this.#queued.get(id);
     if (call === undefined) {
       return undefined;
     }
     call.cancelTimer?.();
     call.cancelTimer = undefined;
-    if (this.#sent.delete(id)) {
+    if (sent !== undefined) {
       this.#sentBytes -= call.bytes;
     } else {
       this.#queued.delete(id);

@@ -9,6 +9,7 @@ const { KvError, notJson } = require('./errors.js');
 const { isWrite } = require('./footprint.js');
 const { Misses } = require('./get-or-set.js');
 const { KeyChanges } = require('./key-changes.js');
+const { methodBinder } = require('./kv-binding.js');
 const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
 const { LockQueues } = require('./lock-queue.js');
@@ -154,15 +155,6 @@ function clearOptions(options) {
     throw new TypeError('clear() deletes all keys, and its options must be an object such as { timeout: ... }; to delete the keys with a prefix, use deletePrefix(prefix)');
   }
   return options;
-}
-
-// Methods may be passed on: keys.map(kv.get), const { get, set } = kv.
-function bindMethods(kv) {
-  for (const name of Object.getOwnPropertyNames(Kv.prototype)) {
-    if (name !== 'constructor') {
-      Object.defineProperty(kv, name, { value: Kv.prototype[name].bind(kv), writable: true, configurable: true });
-    }
-  }
 }
 
 class Kv {
@@ -874,6 +866,8 @@ class Kv {
     }
   }
 }
+
+const bindMethods = methodBinder(Kv);
 
 // A caller may change its buffers and arrays as soon as the call has returned, even if the request has to wait.
 const keep = (content) => (typeof content === 'string' ? content : copy(content));
