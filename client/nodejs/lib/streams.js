@@ -202,6 +202,28 @@ async function* piecesOf(source, signal) {
 }
 
 /**
+ * Returns the whole value if the source is an array that fits in one piece. Such an upload is a plain write, which keeps
+ * its place among the calls of its kv. Later calls do not wait for any other source, because they could time out.
+ * @param {unknown} source
+ */
+function singlePiece(source) {
+  if (!Array.isArray(source) || Symbol.asyncIterator in source) {
+    return undefined;
+  }
+  const parts = [];
+  let size = 0;
+  for (const chunk of source) {
+    if ((typeof chunk !== 'string' && !(chunk instanceof Uint8Array)) || size + chunk.length >= WRITTEN) {
+      return undefined;
+    }
+    const part = bytesOf(chunk);
+    parts.push(part);
+    size += part.length;
+  }
+  return size < WRITTEN ? concat(parts) : undefined;
+}
+
+/**
  * No shorter than the key, so that the quota has room for the new name where it had it for this one.
  * @param {string} key
  */
@@ -258,6 +280,10 @@ async function upload(link, key, source, ttlMs, setWhole, signal) {
 
 /** @type {typeof upload} */
 async function setStream(link, key, source, ttlMs, setWhole, signal) {
+  const whole = singlePiece(source);
+  if (whole !== undefined) {
+    return setWhole(whole);
+  }
   const uploaded = upload(link, key, source, ttlMs, setWhole, signal);
   try {
     await abortable(uploaded, signal);

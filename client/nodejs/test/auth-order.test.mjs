@@ -40,6 +40,7 @@ const CALLS = [
   (kv, key, other, n) => kv.setMany({ [key]: n, [`${other}:large`]: n % 8 === 0 ? LARGE : '' }),
   (kv, key, other) => kv.atomic().set(other, 1, 3600000).sum(key, 2).commit().then(({ ok }) => ok),
   (kv, key) => kv.update(key, (n) => (n ?? 0) + 3),
+  (kv, key, _, n) => kv.setStream(key, [String(n)]),
   (kv, key) => kv.delete(key),
   (kv, key) => kv.get(key),
   (kv, key) => kv.get(key),

@@ -128,7 +128,7 @@ for (const [name, start] of Object.entries({
   'update()': (guest) => guest.update('a', () => 1),
   'getOrSet()': (guest) => guest.getOrSet('a', () => 1),
   'deletePrefix()': (guest) => guest.deletePrefix('a'),
-  'setStream()': (guest) => guest.setStream('a', ['1']),
+  'setStream()': (guest) => guest.setStream('a', new Set(['1'])),
 })) {
   test(`the writes that follow ${name} survive the end of the guest`, async () => {
     const { kv, session, guest } = await pair();
@@ -140,6 +140,19 @@ for (const [name, start] of Object.entries({
     assert.deepEqual((await writes).map((/** @type {any} */ { reason }) => reason.code), Array(3).fill('UNKNOWN_OUTCOME'));
   });
 }
+
+test('a small upload that follows update() survives the end of the guest', async () => {
+  for (const source of [['2'], new Set(['2'])]) {
+    const { kv, session, guest } = await pair();
+    void Promise.allSettled([guest.update('a', never), guest.setStream('a', source)]);
+    for (let i = 0; i < 20; i++) {
+      await undefined;
+    }
+    guest.close();
+    await session.closed;
+    assert.equal(await kv.get('a'), 2);
+  }
+});
 
 test('the host does not run a waiting write that was later sent, aborted or refused', async () => {
   const { kv, session, guest } = await pair();

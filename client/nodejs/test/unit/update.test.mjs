@@ -141,12 +141,21 @@ test('slow functions that do not write do not all run one after another', async 
   assert.deepEqual(results, Array(40).fill('seen'));
 });
 
+test('a stalled source of setStream() delays no call on its key', async () => {
+  const [kv] = handles('p');
+  void kv.setStream('n', [/** @type {any} */ (new Promise(() => {}))]);
+  const calls = Promise.all([kv.incr('n', 1, { timeout: 50 }), kv.update('n', add, null, { timeout: 50 })]);
+  await advance(50);
+  assert.deepEqual(await calls, [1, 2]);
+});
+
 test('random unawaited calls and updates have the results of awaited ones', async () => {
   const makers = [
     (kv, key) => kv.update(key, add), (kv, key) => kv.update(key, async (n) => add(n) * 2), (kv, key) => kv.incr(key), (kv, key) => kv.get(key),
     (kv, key) => kv.delete(key), (kv, key, other) => kv.getMany([key, other]), (kv, key, other) => kv.setMany({ [key]: 1, [other]: 2 }),
     (kv, key) => kv.update(key, refuse).catch(({ seen }) => seen), (kv, key) => kv.update(key, refuse).catch(({ seen }) => seen),
     (kv, key) => kv.deletePrefix(key).then(() => 0), (kv, key, other) => key === other && kv.clear(),
+    (kv, key) => kv.setStream(key, ['4', Uint8Array.of(50)]),
   ];
   for (let run = 1; run <= 200; run++) {
     let seed = run;
