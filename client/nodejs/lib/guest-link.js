@@ -268,7 +268,8 @@ class GuestLink extends CommandLink {
       if (!deposit?.isCopy) {
         this.#call(id, request, timeout || this.timeout, READS.has(op), asBytes, decode, resolve, fail);
       } else if (!READS.has(op) && !this.closed && this.#queuedBytes === 0) {
-        this.#deposits.add(id, request, byteLength(JSON.stringify(request)) + ENVELOPE_BYTES, this.#limits);
+        const copy = { ...request, timeout: timeout || this.timeout };
+        this.#deposits.add(id, copy, byteLength(JSON.stringify(copy)) + ENVELOPE_BYTES, this.#limits);
       }
     } catch (error) {
       fail(error);

@@ -11,7 +11,7 @@ const { HostTurns } = require('./host-turns.js');
 const { ForwardedWatch } = require('./host-watch.js');
 const { Kv } = require('./kv.js');
 const { optionsOf } = require('./options.js');
-const { clearTimeout, setTimeout, uniqueId } = require('./runtime.js');
+const { clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 const { returns, withSignature } = require('./signatures.js');
 const { toWire } = require('./wire.js');
 
@@ -23,6 +23,7 @@ const LOCK_BYTES_MAX = 65 * 1024; // key and value
 
 /** @typedef {typeof DEFAULT_LIMITS} Limits */
 /** @typedef {Record<string, any>} Message */
+/** @typedef {{ text: string, bytes: number, receivedAt: number }} Deposit */
 
 /** @param {any} error */
 function describeError(error) {
@@ -47,7 +48,7 @@ class Session {
   /** @type {CallTable<Promise<void>>} */
   #calls = new CallTable();
   #callBytes = 0;
-  /** @type {Map<number, { text: string, bytes: number }>} */
+  /** @type {Map<number, Deposit>} */
   #deposits = new Map(); // see guest-deposits.js; they are kept as text, whose size the limit bounds
   #depositBytes = 0;
   /** @type {Map<number, ForwardedWatch>} */
@@ -106,7 +107,7 @@ class Session {
     this.#channel.close();
     this.#watches.forEach((watch) => watch.close());
     this.#turns.close();
-    const deposited = [...this.#deposits.values()].map(({ text }) => new Promise((resolve) => resolve(this.#run(JSON.parse(text).request))));
+    const deposited = [...this.#deposits.values()].map((deposit) => this.#runDeposit(deposit));
     this.#deposits.clear();
     // A call in flight may still take a lock. A lock that cannot be released expires, because nobody renews it.
     await Promise.allSettled([...this.#calls.values(), ...deposited]);
@@ -183,8 +184,20 @@ class Session {
     if (this.#deposits.size >= this.#limits.maxCalls || this.#depositBytes + bytes > this.#limits.maxMessageBytes) {
       throw new RangeError('the deposits of the sandbox exceed maxCalls or maxMessageBytes');
     }
-    this.#deposits.set(id, { text, bytes });
+    this.#deposits.set(id, { text, bytes, receivedAt: now() });
     this.#depositBytes += bytes;
+  }
+
+  /**
+   * The timeout runs from the call. Otherwise, stopping a guest that hangs would overwrite what others have written since.
+   * @param {Deposit} deposit
+   */
+  async #runDeposit({ text, receivedAt }) {
+    const { request } = JSON.parse(text);
+    const timeout = Math.floor(receivedAt + (check.timeout(request.timeout) || this.#project.timeout) - now());
+    if (timeout > 0) {
+      await this.#run({ ...request, timeout });
+    }
   }
 
   /** @param {number} id */

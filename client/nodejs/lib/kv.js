@@ -822,7 +822,7 @@ class Kv {
     };
     this.#running.updates.hold(footprint, limits, start, (error) => reject(deposit === undefined ? error : deposit.withdraw(error)));
     try {
-      deposit = this.#batch.deposit?.(() => send(0, undefined, toNothing));
+      deposit = this.#batch.deposit?.(() => send(limits.timeout, undefined, toNothing));
     } catch {
       // The request is too large. It fails in the same way when it is sent.
     }

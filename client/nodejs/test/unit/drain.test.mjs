@@ -17,7 +17,7 @@ async function pair() {
   const port = (own, other) => Object.assign(own, { postMessage: (message) => setImmediate(() => other.emit('message', message)) });
   const kv = createMemoryKv({ values: 'rich' });
   const session = serveKv(kv, port(near, far));
-  return { kv, session, guest: await connectGuest(port(far, near)) };
+  return { kv, session, far, guest: await connectGuest(port(far, near)) };
 }
 
 // Returns the result of drain() after this much time, or 'pending'.
@@ -151,6 +151,18 @@ test('a small upload that follows update() survives the end of the guest', async
     guest.close();
     await session.closed;
     assert.equal(await kv.get('a'), 2);
+  }
+});
+
+test('the host does not run a waiting write after its timeout', async () => {
+  for (const [timeout, hangMs, expected] of /** @type {const} */ ([[100, 50, 'old'], [100, 150, 'new'], [undefined, 4000, 'old'], [undefined, 6000, 'new']])) {
+    const { kv, session, far, guest } = await pair();
+    void Promise.allSettled([guest.update('a', never), guest.set('a', 'old', null, { timeout })]);
+    Object.assign(far, { postMessage() {} }); // The guest hangs.
+    await advance(hangMs);
+    await kv.set('a', 'new');
+    await session.close();
+    assert.equal(await kv.get('a'), expected);
   }
 });
 
