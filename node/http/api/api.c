@@ -314,7 +314,8 @@ static void parse_identity(struct exchange *exchange, struct slice line, struct 
         who->role =
             slice_equal(access, slice_of(session_role_name(role, false))) ? role : who->role;
     }
-    if (credentials_is_reserved(user)) {
+    /* A project may have a reserved name, and its token alone still signs in. */
+    if (who->role != ROLE_TOKEN && credentials_is_reserved(user)) {
         return;
     }
     who->may_write = slice_equal(access, slice_of("writer"));
@@ -330,21 +331,24 @@ static struct login_attempt describe_login(const struct exchange *exchange) {
     size_t secret_at = exchange->user_size + 1;
     return (struct login_attempt){.peer = exchange->peer,
                                   .user = slice_make(login.data, exchange->user_size),
+                                  .omits_user = exchange->is_rest && exchange->user_size == 0,
                                   .secret =
                                       slice_make(login.data + secret_at, login.size - secret_at),
                                   .generation = atomic_load(&exchange->http->generation),
                                   .now_ms = clock_coarse_ms()};
 }
 
-/* The last field of CLIENT INFO is the project, in which spaces are percent-encoded. */
-static void parse_project(struct slice line, struct buffer *project) {
+/* The last field of CLIENT INFO is the project, in which spaces are percent-encoded. It is empty if
+ * the session is no longer signed in. */
+static bool parse_project(struct slice line, struct buffer *project) {
     static const char field[] = " user=";
     const uint8_t *at = memrchr(line.data, ' ', line.size);
-    ASSERT(at != NULL);
-    struct slice rest = slice_make(at, line.size - (size_t)(at - line.data));
-    ASSERT(slice_has_prefix(rest, field));
-    rest = slice_make(at + sizeof field - 1, rest.size - (sizeof field - 1));
-    (void)http_percent_decode(slice_cut(&rest, '\n'), false, project);
+    struct slice rest = at != NULL ? slice_make(at, line.size - (size_t)(at - line.data)) : line;
+    if (!slice_has_prefix(rest, field)) {
+        return false;
+    }
+    rest = slice_make(rest.data + sizeof field - 1, rest.size - (sizeof field - 1));
+    return http_percent_decode(slice_cut(&rest, '\n'), false, project) && project->size > 0;
 }
 
 static bool authenticate(struct exchange *exchange, const struct login_attempt *attempt) {
@@ -360,8 +364,9 @@ static bool authenticate(struct exchange *exchange, const struct login_attempt *
     }
     struct slice line = reply_next(&reply).text;
     struct buffer project = {0};
-    if (attempt->omits_user) {
-        parse_project(line, &project);
+    if (attempt->omits_user && !parse_project(line, &project)) {
+        buffer_free(&project);
+        return api_fail(exchange, 401, "WRONGPASS", "%s", error_describe(ERROR_WRONGPASS));
     }
     parse_identity(exchange, line, attempt->omits_user ? buffer_slice(&project) : attempt->user,
                    attempt->secret);
@@ -399,25 +404,12 @@ static bool ask_for_owner(struct exchange *exchange, const struct login_attempt 
     return is_valid;
 }
 
-/* This only finds the name. The request then signs in like one that has sent the name itself. */
-bool api_complete_login(struct exchange *exchange, const struct token_locator *locator) {
+bool api_identify_token(struct exchange *exchange, const struct token_locator *locator) {
     struct identity *who = &exchange->pass.who;
-    struct login_attempt attempt = describe_login(exchange);
-    attempt.omits_user = true;
+    const struct login_attempt attempt = describe_login(exchange);
     *who = (struct identity){.role = ROLE_NONE};
-    if (!login_cache_find(exchange->http->logins, &attempt, who) &&
-        !ask_for_owner(exchange, &attempt, locator)) {
-        return false;
-    }
-    struct buffer login = {0};
-    buffer_append(&login, who->project, who->project_size);
-    buffer_put_u8(&login, ':');
-    buffer_append_slice(&login, attempt.secret);
-    buffer_wipe(&exchange->login);
-    exchange->login = login;
-    exchange->user_size = who->project_size;
-    *who = (struct identity){.role = ROLE_NONE};
-    return true;
+    return login_cache_find(exchange->http->logins, &attempt, who) ||
+           ask_for_owner(exchange, &attempt, locator);
 }
 
 bool api_check_login_early(struct exchange *exchange) {

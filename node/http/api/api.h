@@ -183,10 +183,10 @@ bool api_session_has_ended(const struct exchange *exchange);
 /* Returns the next reply, which may be an error, as link_receive() does. Writes no response. */
 bool api_await_reply(struct exchange *exchange, struct slice *reply);
 
-/* Puts the name of the token's project into the login, which so far has only a token with this
- * locator. Call it before the request is charged to a project. */
+/* Finds the identity of a login that has only a token with this locator. Call it before the request
+ * is charged to a project. */
 struct token_locator;
-bool api_complete_login(struct exchange *exchange, const struct token_locator *locator);
+bool api_identify_token(struct exchange *exchange, const struct token_locator *locator);
 
 /* Opens the command session and applies the parameters `project` and `db`. */
 bool api_open_project(struct exchange *exchange);

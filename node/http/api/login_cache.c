@@ -40,8 +40,8 @@ bool login_cache_find(struct login_cache *cache, const struct login_attempt *att
                       struct identity *who) {
     struct entry *entry = slot_for(cache, attempt);
     uint8_t digest[SECRET_DIGEST_SIZE];
-    bool is_same_user =
-        attempt->omits_user ? entry->omits_user : slice_equal(attempt->user, user_of(&entry->who));
+    bool is_same_user = attempt->omits_user == entry->omits_user &&
+                        (entry->omits_user || slice_equal(attempt->user, user_of(&entry->who)));
     if (attempt->now_ms >= entry->until_ms || attempt->generation != entry->generation ||
         !is_same_user) {
         return false;

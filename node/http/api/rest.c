@@ -50,14 +50,14 @@ static bool use_token(struct rest *rest, struct slice secret) {
     if (secret.size == 0) {
         return api_fail(exchange, 401, "NOAUTH", "the bearer token has no secret after its colon");
     }
-    buffer_put_text(&exchange->login, names_user ? "" : "default");
+    struct token_locator locator;
+    bool omits_user = !names_user && token_locator_read(secret, &locator) &&
+                      !token_locator_matches(&locator, slice_of("default"));
+    buffer_put_text(&exchange->login, names_user || omits_user ? "" : "default");
     exchange->user_size = exchange->login.size;
     buffer_put_u8(&exchange->login, ':');
     buffer_append_slice(&exchange->login, secret);
-    struct token_locator locator;
-    return names_user || !token_locator_read(secret, &locator) ||
-           token_locator_matches(&locator, slice_of("default")) ||
-           api_complete_login(exchange, &locator);
+    return !omits_user || api_identify_token(exchange, &locator);
 }
 
 /* With auth = off, only the header keeps web pages out: an image or a link can request any URL

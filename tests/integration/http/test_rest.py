@@ -224,14 +224,18 @@ class RestTest(CommandLineTest):
         cluster = self.start_protected()
         cluster.wait_newest_level()
         node = cluster[1]
-        names = "default", "shop", "a b%20:é user=x"
+        # A project may have the name of a role, even of one that cannot be given as its user.
+        names = "default", "shop", "a b%20:é user=x", "admin", "service", "reader", "😀" * 128
         tokens = {name: self.create(node, name).rpartition(":")[2] for name in names}
         for name, token in tokens.items():
             rest = Rest(self, node, token)
-            for value in name, name * 20000:  # A large body makes the node check the login early.
+            # A large body makes the node check the login early.
+            for value in name, name + "v" * 20000:
                 self.assertEqual(rest("/", ["SET", "k", value]), (200, OK))
-                stored = node.call("GET", "k", credentials=(name, token))
-                self.assertEqual(stored, value.encode())
+                with node.client() as client:
+                    client.call("PROJECT", "USE", name)
+                    self.assertEqual(client.call("GET", "k"), value.encode())
+            self.assertEqual(rest("/ping"), (200, {"result": "PONG"}))  # It bypasses the cache.
             self.assertEqual(Rest(self, node, None)(f"/del/k?_token={token}"), (200, {"result": 1}))
         rest = Rest(self, node, tokens["shop"])
         other = {"X-Invoke-KV-Project": "default"}

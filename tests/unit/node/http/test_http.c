@@ -327,6 +327,24 @@ TEST(a_cached_login_matches_only_the_same_attempt) {
     mem_free(cache);
 }
 
+/* The two attempts share a slot at about one address in 2,048. */
+TEST(a_cached_login_without_a_user_matches_no_attempt_with_one) {
+    struct login_cache *cache = login_cache_new();
+    char peer[32];
+    const struct login_attempt alone = {
+        .peer = peer, .omits_user = true, .secret = slice_of("secret")};
+    const struct login_attempt named = {
+        .peer = peer, .user = slice_of("admin"), .secret = alone.secret};
+    struct identity who = {.role = ROLE_TOKEN, .token = 1, .project = "admin", .project_size = 5};
+    for (unsigned i = 0; i < 1 << 16; i++) {
+        snprintf(peer, sizeof peer, "10.0.%u.%u:1", i >> 8, i & 0xff);
+        login_cache_add(cache, &alone, &who);
+        assert_true(login_cache_find(cache, &alone, &who));
+        assert_false(login_cache_find(cache, &named, &who));
+    }
+    mem_free(cache);
+}
+
 /* ---- access policy ---- */
 
 /* Two nodes: the one that is asked, and another. */
