@@ -443,8 +443,9 @@ enum error_code executor_read(struct executor *executor, const struct command *c
     while (i < n && context.code == ERROR_NONE && bytes < THRESHOLD(MACHINE_READ_BYTES) &&
            context.catalog->overdue_ms == 0) {
         if (i % PREFETCH_COMMANDS == 0) {
+            const struct project *projects[PREFETCH_COMMANDS];
             prefetch_rows(keyspace, &commands[i],
-                          n - i < PREFETCH_COMMANDS ? n - i : PREFETCH_COMMANDS, true);
+                          n - i < PREFETCH_COMMANDS ? n - i : PREFETCH_COMMANDS, true, projects);
         }
         read_next(&context, &commands[i], &results[i]);
         bytes += results[i++].data.size;

@@ -68,8 +68,8 @@ static bool script_rows_are_in_memory(const struct executor *executor,
 }
 
 static bool command_reads_memory_only(const struct executor *executor,
-                                      const struct command *command, uint64_t *budget) {
-    const struct project *project = projects_find(&executor->catalog->projects, command->project);
+                                      const struct project *project, const struct command *command,
+                                      uint64_t *budget) {
     const struct command_rule *rule = &command_rules[command->kind];
     if (command_reads_script_rows(command->kind)) {
         return project == NULL || script_rows_are_in_memory(executor, project, command, budget);
@@ -81,6 +81,7 @@ static bool command_reads_memory_only(const struct executor *executor,
 bool executor_reads_memory_only(const struct executor *executor, const struct slice *commands,
                                 unsigned n) {
     struct command next[PREFETCH_COMMANDS];
+    const struct project *projects[PREFETCH_COMMANDS];
     uint64_t budget = THRESHOLD(READ_BYTES_MAX);
     bool in_memory = true;
     for (unsigned from = 0; from < n && in_memory; from += PREFETCH_COMMANDS) {
@@ -88,9 +89,9 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
         for (unsigned i = 0; i < n_next; i++) {
             next[i] = command_view(commands[from + i]);
         }
-        prefetch_rows(executor->keyspace, next, n_next, false);
+        prefetch_rows(executor->keyspace, next, n_next, false, projects);
         for (unsigned i = 0; i < n_next && in_memory; i++) {
-            in_memory = command_reads_memory_only(executor, &next[i], &budget);
+            in_memory = command_reads_memory_only(executor, projects[i], &next[i], &budget);
         }
     }
     return in_memory;
@@ -105,7 +106,18 @@ static bool reads_large_value(const struct command *command, uint64_t size) {
 }
 
 static bool command_changes_memory_only(const struct executor *executor,
+                                        const struct project *project,
                                         const struct command *command);
+
+/* A nested command usually has the project of the outer one, which saves the lookup. */
+static bool nested_changes_memory_only(const struct executor *executor,
+                                       const struct project *project,
+                                       const struct command *nested) {
+    if (project == NULL || !slice_equal(project_name(project), nested->project)) {
+        project = projects_find(&executor->catalog->projects, nested->project);
+    }
+    return command_changes_memory_only(executor, project, nested);
+}
 
 static bool script_changes_memory_only(const struct executor *executor,
                                        const struct project *project,
@@ -122,7 +134,7 @@ static bool script_changes_memory_only(const struct executor *executor,
     }
     while (args.rest.size > 0) {
         const struct command nested = command_view(command_next_arg(&args));
-        if (!command_changes_memory_only(executor, &nested)) {
+        if (!nested_changes_memory_only(executor, project, &nested)) {
             return false;
         }
     }
@@ -130,8 +142,8 @@ static bool script_changes_memory_only(const struct executor *executor,
 }
 
 static bool command_changes_memory_only(const struct executor *executor,
+                                        const struct project *project,
                                         const struct command *command) {
-    const struct project *project = projects_find(&executor->catalog->projects, command->project);
     struct reader args = reader_make(command->args);
     if (command->kind == COMMAND_FENCE) {
         return true;
@@ -165,7 +177,7 @@ static bool command_changes_memory_only(const struct executor *executor,
     return in_memory;
 }
 
-static bool once_changes_memory_only(const struct executor *executor,
+static bool once_changes_memory_only(const struct executor *executor, const struct project *project,
                                      const struct command *command) {
     struct reader args = reader_make(command->args);
     const struct once_session *session = once_find(&executor->once, command_next_arg(&args));
@@ -179,7 +191,7 @@ static bool once_changes_memory_only(const struct executor *executor,
     /* The stored result stays in memory unless it is a key's value. The row is prefetched before
      * the session is checked (prefetch.c), so even a write that will be rejected needs it. */
     return command_is_write(nested.kind) && !command_returns_value(&nested) &&
-           command_changes_memory_only(executor, &nested);
+           nested_changes_memory_only(executor, project, &nested);
 }
 
 bool executor_changes_memory_only(const struct executor *executor, struct slice batch_bytes) {
@@ -195,8 +207,10 @@ bool executor_changes_memory_only(const struct executor *executor, struct slice 
         }
         for (unsigned i = 0; i < next.n; i++) {
             const struct command *command = &next.commands[i];
-            if (!(command->kind == COMMAND_ONCE ? once_changes_memory_only(executor, command)
-                                                : command_changes_memory_only(executor, command))) {
+            const struct project *project = next.projects[i];
+            if (!(command->kind == COMMAND_ONCE
+                      ? once_changes_memory_only(executor, project, command)
+                      : command_changes_memory_only(executor, project, command))) {
                 return false;
             }
         }

@@ -26,7 +26,7 @@ static bool first_key(const struct command *command, struct slice *key) {
 }
 
 void prefetch_rows(const struct keyspace *keyspace, const struct command *commands, unsigned n,
-                   bool may_wait) {
+                   bool may_wait, const struct project **projects) {
     struct internal_key keys[PREFETCH_COMMANDS];
     uint64_t seeds[PREFETCH_COMMANDS];
     const struct project *project = NULL;
@@ -34,6 +34,7 @@ void prefetch_rows(const struct keyspace *keyspace, const struct command *comman
     for (unsigned i = 0; i < n; i++) {
         struct slice key;
         project = project_of(keyspace, commands, i, project);
+        projects[i] = project;
         if (project != NULL && first_key(&commands[i], &key)) {
             seeds[n_keys] = project->seed;
             keys[n_keys++] = internal_key_of(project, key);
@@ -52,7 +53,7 @@ enum error_code prefetch_next(const struct keyspace *keyspace, struct command_ba
         batch->count--;
     }
     if (code == ERROR_NONE) {
-        prefetch_rows(keyspace, prefetch->commands, prefetch->n, may_wait);
+        prefetch_rows(keyspace, prefetch->commands, prefetch->n, may_wait, prefetch->projects);
     }
     return code;
 }
