@@ -1,5 +1,8 @@
 #include "node/lsm/memtable/memtable.h"
 
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
@@ -53,11 +56,19 @@ void memtable_free(struct memtable *memtable) {
 
 /* --- the table -------------------------------------------------------------------------------- */
 
+/* This hash is never stored in a file, so it can use XXH3, which is faster than digest_bytes(). Its
+ * code for long inputs is left out, because that would add a large stack frame to every call. */
+__attribute__((flatten, noinline)) static uint64_t hash_key(uint64_t seed, struct slice key) {
+    enum { SHORT_KEY_MAX = 128 };
+    return key.size <= SHORT_KEY_MAX ? XXH3_64bits_withSeed(key.data, key.size, seed)
+                                     : digest_bytes(seed, key);
+}
+
 /* The memtable's address, which clients do not know, seeds the hash so that they cannot choose
  * colliding keys. */
 static uint32_t hash_of(const struct memtable *memtable, struct internal_key place) {
     uint64_t seed = (uint64_t)(uintptr_t)memtable ^ digest_mix(place.project ^ (place.epoch << 32));
-    return (uint32_t)digest_bytes(seed, place.key);
+    return (uint32_t)hash_key(seed, place.key);
 }
 
 static struct memtable_row **bucket_of(const struct memtable *memtable, uint32_t hash) {
