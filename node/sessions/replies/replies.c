@@ -11,6 +11,8 @@
 
 /* ---- replies ---- */
 
+enum { BULK_FRAMING_BYTES = 16 }; /* the length line and the CRLF of a value that is copied */
+
 /* An array may be large, so it is rendered into its own buffer, which is moved to the output. */
 static bool render_array(struct session *session, const struct reply_slot *slot) {
     struct buffer array;
@@ -45,6 +47,10 @@ static bool slot_render(struct session *session, struct reply_slot *slot) {
     }
     struct buffer *tail = output_tail(&session->replies.output);
     size_t before = tail->size;
+    if (slot->result.data.size < OUTPUT_LINK_SIZE) {
+        /* Otherwise the header would allocate a buffer, and the value would move it. */
+        buffer_reserve(tail, slot->result.data.size + BULK_FRAMING_BYTES);
+    }
     struct result_view view = result_view_of(&slot->result);
     render_result(tail, &view, slot->version);
     session->replies.unsent += tail->size - before;
