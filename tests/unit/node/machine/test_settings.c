@@ -86,3 +86,28 @@ TEST_WITH(invalid_changes_have_no_effect, setup_level_5, teardown) {
     expect_result(0, RESULT_ERROR);
     expect_settings(&f, 1);
 }
+
+static void expect_work(int64_t value, enum result_kind kind, int64_t stored) {
+    const struct project_setting *work = &project_settings[PROJECT_SETTING_WORK];
+    struct buffer changes = {0};
+    setting_add_change(work, &changes, 0, value);
+    apply(COMMAND_SET_SETTINGS, "p", (struct slice[]){buffer_slice(&changes)}, 1);
+    expect_result(0, kind);
+    buffer_free(&changes);
+    fixture_reopen(&f);
+    struct result result = fixture_read(&f, COMMAND_SETTINGS, 0, "p", NULL, 0);
+    assert_int_equal(setting_get(work, buffer_slice(&result.data), 0), stored);
+    result_free(&result);
+}
+
+/* Earlier releases refuse such an entry, so accepting it would make the replicas diverge. */
+TEST_WITH(a_work_limit_above_the_default_needs_level_8, setup_level_5, teardown) {
+    for (unsigned level = MACHINE_LEVEL_6; level < MACHINE_LEVEL_8; level++) {
+        apply_number(COMMAND_RAISE_LEVEL, "", level);
+        expect_work(LIMIT_COMMAND_WORK, RESULT_OK, LIMIT_COMMAND_WORK);
+        expect_work(LIMIT_COMMAND_WORK + 1, RESULT_ERROR, LIMIT_COMMAND_WORK);
+    }
+    apply_number(COMMAND_RAISE_LEVEL, "", MACHINE_LEVEL_8);
+    expect_work(4 * LIMIT_COMMAND_WORK, RESULT_OK, 4 * LIMIT_COMMAND_WORK);
+    expect_work(4 * LIMIT_COMMAND_WORK + 1, RESULT_ERROR, 4 * LIMIT_COMMAND_WORK);
+}
