@@ -294,3 +294,68 @@ TEST_WITH(a_write_that_is_sent_again_to_the_child_happens_once, setup_parent, te
     assert_int_equal(child.results[0].integer, 1);
     assert_int_equal(child.results[1].integer, 2);
 }
+
+enum { SESSION_MEMORY_BYTES = 4 << 20, SESSION_RESULTS = 1000 };
+
+static void open_long_session(const char *project, unsigned session) {
+    begin();
+    add_open_by(project, COMMAND_TOKEN_OPEN, session, LIMIT_ONCE_TTL_MAX_MS);
+    fixture_apply(&f);
+}
+
+/* Returns whether the parent stores SESSION_RESULTS results within SESSION_MEMORY_BYTES. */
+static bool fill_session(const char *project, unsigned session) {
+    begin();
+    for (uint64_t i = 0; i < SESSION_RESULTS; i++) {
+        add_incr_by(project, &f.batch, session, 2 + 64 * i, 0, "n");
+    }
+    command_batch_set_budget(f.batch.data, 4 * COMMAND_BUDGET_UNIT);
+    command_batch_set_share(f.batch.data, 5);
+    fixture_apply(&f);
+    return f.results[SESSION_RESULTS - 1].kind == RESULT_INTEGER;
+}
+
+/* An entry purges a bounded number of rows, but at least one session. */
+static void pass_half_of_the_ttl(unsigned n_entries) {
+    now_ms += LIMIT_ONCE_TTL_MAX_MS / 2;
+    for (unsigned i = 0; i < n_entries; i++) {
+        tick(now_ms + 1);
+        batch_begin(&child.batch, now_ms, FIXTURE_QUOTA);
+        fixture_apply(&child);
+    }
+}
+
+/* A session does not record which projects have used it, so both shards need its results. */
+TEST_WITH(copied_sessions_stay_within_their_share_until_they_expire, setup_parent, teardown_both) {
+    enum { OWN, SHARED };
+    unsigned last = SHARED;
+    open_long_session(stays, OWN);
+    open_long_session(goes, SHARED);
+    begin();
+    add_incr_by(stays, &f.batch, SHARED, 1, 0, "n");
+    fixture_apply(&f);
+    while (fill_session(goes, last)) {
+        open_long_session(goes, ++last);
+    }
+    split();
+    batch_begin(&child.batch, now_ms, FIXTURE_QUOTA);
+    batch_plain(&child.batch, COMMAND_PROJECT_DELETE, goes);
+    fixture_apply(&child);
+    pass_half_of_the_ttl(last);
+    assert_int_equal(machine_state(child.machine).sessions, 1);
+    assert_int_equal(machine_state(f.machine).sessions, last + 1);
+    assert_in_range(machine_state(f.machine).session_memory_bytes, SESSION_MEMORY_BYTES / 100 * 38,
+                    SESSION_MEMORY_BYTES / 100 * 39);
+
+    begin();
+    add_incr_by(stays, &f.batch, SHARED, 1, 0, "n");
+    fixture_apply(&f);
+    assert_true(f.results[0].is_replay);
+    assert_int_equal(f.results[0].integer, 1);
+    assert_true(fill_session(stays, OWN));
+
+    pass_half_of_the_ttl(last);
+    assert_int_equal(machine_state(f.machine).sessions, 2); /* Those writes have renewed both. */
+    assert_int_equal(machine_state(child.machine).sessions, 0);
+    fixture_recount(&f);
+}
