@@ -3,24 +3,29 @@
 from harness.case import ClusterTest, asan, long
 from harness.fixtures.splits import ask_for_split, shard_of
 from harness.lanes import Multiplexed
+from harness.resp import project_in_shard
 from harness.wait import wait_for
 
-PROJECT = "reused"
+PROJECT = project_in_shard(1, 2)  # Every node would have a replica of shard 0.
 
 
 class DeletedSessionsTest(ClusterTest):
     def setUp(self):
         """One of the four nodes has no replica."""
         super().setUp()
-        self.cluster = self.make_cluster(4, shards=1, replicas=3, request_timeout_ms=30000)
+        self.cluster = self.make_cluster(4, shards=2, replicas=3, request_timeout_ms=30000)
         self.cluster.require_authentication()
         self.cluster.start().wait_newest_level()
+        wait_for(lambda: sum(map(self.has_replica, self.cluster.nodes)) == 3, "the placement", 90)
         self.hosts = {
             node: self.enterContext(Multiplexed(node.port, timeout_s=60))
             for node in self.cluster.nodes
         }
         self.kept = self.begin_transactions(self.create(self.cluster[1], "neighbor"))
         self.closed = self.begin_transactions(self.create(self.cluster[1], PROJECT))
+
+    def has_replica(self, node):
+        return node.shards().get(1, {}).get("applied", 0) > 0
 
     def create(self, node, name):
         return name, node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
@@ -52,7 +57,7 @@ class DeletedSessionsTest(ClusterTest):
     @long
     def test_a_node_lags_behind_the_deletion(self):
         leader = self.cluster.leader_of(PROJECT)
-        lagging = self.cluster.others(leader)[0]
+        lagging = next(n for n in self.cluster.others(leader) if self.has_replica(n))
         lagging.pause()
         login = self.recreate(leader)
         lagging.resume()
@@ -63,5 +68,5 @@ class DeletedSessionsTest(ClusterTest):
     def test_the_project_has_moved_since_the_login(self):
         node = self.cluster[1]
         ask_for_split(node, "ISOLATE", PROJECT)
-        wait_for(lambda: shard_of(node, PROJECT) == 1, "the split", 90)
+        wait_for(lambda: shard_of(node, PROJECT) == 2, "the split", 90)
         self.check_sessions(self.recreate(node))
