@@ -418,6 +418,10 @@ bool shards_set_request_budget(struct shards *shards, uint64_t bytes) {
     return true;
 }
 
+uint64_t shards_row_bytes(const struct shards *shards) {
+    return atomic_load(&shards->rows_budget.taken_bytes);
+}
+
 void shards_reclaim_memory(struct shards *shards) {
     if (row_budget_is_contested(&shards->rows_budget)) {
         workers_release_memory(shards->workers);

@@ -57,6 +57,9 @@ void shards_tick(struct shards *shards, uint64_t now_ms);
 void shards_update_budgets(struct shards *shards);
 /* Sets the budget of the entries that this node proposes. Returns whether it has changed. */
 bool shards_set_request_budget(struct shards *shards, uint64_t bytes);
+/* The memory of all rows that are unflushed or cached. Unlike a shard's `state`, this follows reads
+ * and evictions in the background too. */
+uint64_t shards_row_bytes(const struct shards *shards);
 void shards_reclaim_memory(struct shards *shards);
 /* Asks an idle shard to truncate its log if it keeps too many old segments alive. */
 void shards_reclaim_log(struct shards *shards, uint64_t unarchived_bytes, bool is_disk_tight);

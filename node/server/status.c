@@ -75,7 +75,7 @@ const struct status *server_status(void *data) {
     to->level_rises_ms = upgrade_finalizes_in_ms(server->upgrade);
     gather_clients(server, to);
     gather_resources(server, to);
-    memory_monitor_fill_status(server->memory_monitor, to);
+    memory_monitor_fill_status(server->memory_monitor, shards_row_bytes(server->shards), to);
     ledger_fill_status(server->ledger, to);
     archive_fill_status(server->archive, to);
     healer_fill_status(server->healer, to);

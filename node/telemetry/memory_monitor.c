@@ -194,17 +194,18 @@ void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms) {
     count_refusals(monitor);
 }
 
-void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *status) {
+void memory_monitor_fill_status(struct memory_monitor *monitor, uint64_t row_bytes,
+                                struct status *status) {
     uint64_t *bytes = monitor->sessions->memory.bytes;
     const struct router_stats routed = router_stats(monitor->router);
-    bytes[MEMORY_ONCE] = bytes[MEMORY_ROWS] = bytes[MEMORY_PEERS] = 0;
+    bytes[MEMORY_ONCE] = bytes[MEMORY_PEERS] = 0;
     for (unsigned i = 0; i < status->n_shards; i++) {
         bytes[MEMORY_ONCE] += status->shards[i].state.session_memory_bytes;
-        bytes[MEMORY_ROWS] += status->shards[i].state.row_memory_bytes;
     }
     for (unsigned i = 0; i < status->n_nodes; i++) {
         bytes[MEMORY_PEERS] += status->nodes[i].queued_bytes;
     }
+    bytes[MEMORY_ROWS] = row_bytes;
     bytes[MEMORY_FEED] = status->feed_bytes;
     bytes[MEMORY_LOG] = status->log.cache_bytes + status->log.queued_bytes;
     bytes[MEMORY_RESULTS] = router_result_bytes(monitor->router);

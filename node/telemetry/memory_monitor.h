@@ -20,7 +20,8 @@ const struct memory_ceiling *memory_monitor_ceiling(const struct memory_monitor 
 void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms);
 /* Collects the node's own kinds of memory from a status that is otherwise complete, and adds the
  * ledger to it. */
-void memory_monitor_fill_status(struct memory_monitor *monitor, struct status *status);
+void memory_monitor_fill_status(struct memory_monitor *monitor, uint64_t row_bytes,
+                                struct status *status);
 /* See session_port.memory. Sets `used` only during a shortage. */
 enum memory_level memory_monitor_level(struct memory_monitor *monitor, uint64_t *used,
                                        uint64_t *max);
