@@ -268,7 +268,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     route->forwarding.last_bulk_sequence =
         needs_bulk_priority(op) ? op->routing.sequence : route->forwarding.last_bulk_sequence;
     list_move(&route->inflight, &op->link);
-    if (op->is_write && !op->submission.is_script) {
+    if (!op->submission.is_script) {
         router_enter_window(route, op);
     }
     router->stats.forwarded++;
@@ -344,7 +344,10 @@ static bool send_parked(struct route *route) {
 static bool send_waiting(struct route *route) {
     struct op *op;
     while (list_empty(&route->parked) && (op = project_queue_pop(&route->queues)) != NULL) {
-        if (!dispatch_new(route, op)) {
+        if (router_window_delays_read(route, op)) {
+            project_queue_put_back(op);
+            project_queue_pause(op->routing.queue);
+        } else if (!dispatch_new(route, op)) {
             project_queue_put_back(op);
             return false;
         }
@@ -370,7 +373,7 @@ static bool must_queue(const struct route *route, const struct op *op) {
         return !list_empty(&route->parked);
     }
     return (!list_empty(&route->queues.turns) && (op->is_write || route->awaits_link)) ||
-           ((op->is_write || op->after_writes) && project_queue_blocks(&route->queues, op));
+           project_queue_blocks(&route->queues, op);
 }
 
 static void reset_routing(struct op *op) {
@@ -387,7 +390,12 @@ static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     op->routing.rank = ++router->arrivals;
     if (op_is_replica_read(op)) {
         local_submit(route, op);
-    } else if (must_queue(route, op) || !dispatch_new(route, op)) {
+    } else if (must_queue(route, op)) {
+        project_queue_push(&route->queues, op);
+    } else if (router_window_delays_read(route, op)) {
+        project_queue_push(&route->queues, op);
+        project_queue_pause(op->routing.queue);
+    } else if (!dispatch_new(route, op)) {
         project_queue_push(&route->queues, op);
     }
 }

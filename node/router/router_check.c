@@ -165,8 +165,12 @@ static unsigned check_inflight(const struct route *route) {
         if (op->is_write && op->routing.write.in_window) {
             window.ops++;
             window.bytes += project_queue_weight(op);
+        } else if (read_load_includes(op)) {
+            read_load_add(&window.reads, op);
         }
     }
+    ASSERT(route->window.reads.ops == window.reads.ops &&
+           route->window.reads.bytes == window.reads.bytes);
     ASSERT(route->window.ops == window.ops && route->window.bytes == window.bytes);
     /* The leader's own evictions have no operation. */
     ASSERT(lead->gathered.n_closed > 0 || n_batched <= lead->batch_commands);

@@ -101,6 +101,7 @@ static const struct {
     {"LINK_QUEUE_BYTES", 32768},
     {"ROUTER_UNCOMMITTED_BYTES", 262144},
     {"ROUTER_WINDOW_ALONE_BYTES", 4096},
+    {"ROUTER_READ_WINDOW_BYTES", 2048},
     {"THROTTLE_BURST_US", 1000},
     {"GRANT_ALONE", 4096},
     {"GRANT_SHARED", 1024},
@@ -162,10 +163,15 @@ bool thresholds_throttle_all(void) {
 }
 
 void thresholds_minimize_sizes(void) {
-    static const char *const budgets[] = {
-        "SHARE_BYTES_MAX",           "ORDINARY_WORK", "CREDIT_INITIAL",
-        "THROTTLE_BURST_US",         "GRANT_ALONE",   "GRANT_SHARED",
-        "ROUTER_WINDOW_ALONE_BYTES", "max_output"};
+    static const char *const budgets[] = {"SHARE_BYTES_MAX",
+                                          "ORDINARY_WORK",
+                                          "CREDIT_INITIAL",
+                                          "THROTTLE_BURST_US",
+                                          "GRANT_ALONE",
+                                          "GRANT_SHARED",
+                                          "ROUTER_WINDOW_ALONE_BYTES",
+                                          "ROUTER_READ_WINDOW_BYTES",
+                                          "max_output"};
     thresholds_minimize();
     for (unsigned i = 0; i < sizeof budgets / sizeof budgets[0]; i++) {
         ceilings[find(budgets[i])] = UINT64_MAX;

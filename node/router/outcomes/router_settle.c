@@ -356,7 +356,9 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
         router_note_held(route, op, reply->held_for < WAIT_REASONS ? reply->held_for : WAIT_NONE);
-        router_leave_window(route, op); /* Other projects must not wait for it. */
+        if (op->is_write) {
+            router_leave_window(route, op); /* Other projects must not wait for it. */
+        }
         router_drain(route);
         return;
     }
@@ -369,6 +371,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
+    router_window_note_reply(route, op, reply->result.data.size);
     op->run.seen_index = is_result ? reply->index : 0;
     router_finish(router, op, &reply->result);
     router_drain(route);

@@ -58,7 +58,7 @@ static void time_out(struct route *route, struct op *op, enum wait_reason reason
                op->routing.state != OP_READING) {
         router->stats.busy++;
         router_fail(router, op, ERROR_BUSY,
-                    "timed out behind earlier writes to this project's shard; the request was "
+                    "timed out behind earlier requests to this project's shard; the request was "
                     "not executed; try again");
     } else {
         router_fail(router, op, ERROR_NOLEADER,

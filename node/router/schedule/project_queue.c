@@ -24,11 +24,19 @@ bool project_queue_blocks(const struct project_queues *all, const struct op *op)
                              queue->held_bytes >= QUEUE_HELD_BYTES);
 }
 
+static bool has_turn(const struct project_queue *queue) {
+    if (list_empty(&queue->ops)) {
+        return false;
+    }
+    const struct op *first = op_of(queue->ops.next);
+    return first->routing.state == OP_QUEUED && queue->held_bytes < QUEUE_HELD_BYTES &&
+           (first->is_write || !queue->is_paused);
+}
+
 /* Must follow every change. It may free the queue. */
 static void update(struct project_queue *queue) {
     struct project_queues *all = queue->all;
-    if (list_empty(&queue->ops) || op_of(queue->ops.next)->routing.state != OP_QUEUED ||
-        queue->held_bytes >= QUEUE_HELD_BYTES) {
+    if (!has_turn(queue)) {
         list_remove(&queue->turn_link);
     } else if (list_empty(&queue->turn_link)) {
         queue->turn_bytes = QUEUE_QUANTUM;
@@ -61,6 +69,9 @@ struct project_queue *project_queue_join(struct project_queues *all, struct op *
         list_init(&queue->ops);
         list_init(&queue->turn_link);
         hash_table_insert(&all->by_project, &queue->node, key_of(op));
+    }
+    if (op->routing.queue == NULL && read_load_includes(op)) {
+        read_load_add(&queue->reads, op);
     }
     queue->n_members += op->routing.queue == NULL;
     op->routing.queue = queue;
@@ -118,6 +129,23 @@ void project_queue_put_back(struct op *op) {
     list_insert_before(queue->ops.next, &op->link);
     list_remove(&queue->turn_link);
     list_insert_before(queue->all->turns.next, &queue->turn_link);
+}
+
+void project_queue_pause(struct project_queue *queue) {
+    ASSERT(queue->reads.ops > 0);
+    queue->is_paused = true;
+    update(queue);
+}
+
+void project_queue_resume(struct project_queue *queue, bool may_overtake) {
+    queue->is_paused = false;
+    update(queue);
+    if (may_overtake && has_turn(queue) && !op_of(queue->ops.next)->is_write &&
+        !op_of(queue->ops.next)->after_writes) {
+        queue->turn_bytes = QUEUE_QUANTUM;
+        list_remove(&queue->turn_link);
+        list_insert_before(queue->all->turns.next, &queue->turn_link);
+    }
 }
 
 /* ---- states ---- */
@@ -178,6 +206,9 @@ void project_queue_count_member(const struct project_queues *all, const struct o
     ASSERT(op->routing.queue == project_queue_find(all, op));
     op->routing.queue->recount.n_members++;
     op->routing.queue->recount.held_bytes += op->routing.is_held ? op->submission.bytes : 0;
+    if (read_load_includes(op)) {
+        read_load_add(&op->routing.queue->recount.reads, op);
+    }
 }
 
 /* Returns the number of operations that may be sent. */
@@ -207,15 +238,17 @@ unsigned project_queue_check(const struct project_queues *all) {
     unsigned n_waiting = 0, n_turns = 0;
     HASH_EACH(struct project_queue, queue, &all->by_project, node) {
         unsigned n_queued = check_waiting(queue);
-        bool has_turn = n_queued > 0 && queue->held_bytes < QUEUE_HELD_BYTES;
-        ASSERT(queue->all == all && has_turn == !list_empty(&queue->turn_link));
+        ASSERT(queue->all == all && has_turn(queue) == !list_empty(&queue->turn_link));
+        ASSERT(queue->reads.ops == queue->recount.reads.ops &&
+               queue->reads.bytes == queue->recount.reads.bytes);
+        ASSERT(!queue->is_paused || queue->reads.ops > 0);
         ASSERT((queue->state == QUEUE_OPEN) == (queue->resender == NULL));
         ASSERT(queue->state != QUEUE_OPEN || queue->n_members > 0);
         ASSERT(queue->n_members == queue->recount.n_members);
         ASSERT(queue->held_bytes == queue->recount.held_bytes);
         queue->recount = (struct queue_recount){0};
         n_waiting += n_queued + queue->n_postponed;
-        n_turns += has_turn;
+        n_turns += has_turn(queue);
     }
     ASSERT(list_count(&all->turns) == n_turns);
     return n_waiting;

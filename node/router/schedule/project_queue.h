@@ -26,6 +26,13 @@ enum queue_state {
     QUEUE_RESENDING       /* The first few operations follow their grant. */
 };
 
+/* The linearizable reads that have been forwarded and not answered; see window.c. */
+struct read_load {
+    unsigned ops;
+    uint64_t bytes;       /* their weight */
+    uint64_t reply_bytes; /* the expected size of each reply; 0 before the first one */
+};
+
 struct project_queue {
     struct project_queues *all;
     struct hash_node node;
@@ -38,11 +45,14 @@ struct project_queue {
     unsigned n_members; /* the operations that belong to this queue, including those in flight */
     unsigned n_postponed;
     uint64_t held_bytes;
+    struct read_load reads;    /* of the members */
+    bool is_paused;            /* It sends no read until one of `reads` has returned. */
     uint64_t deadline_ms;      /* No member times out before this time. */
     struct resender *resender; /* NULL while the queue is open */
     struct queue_recount {
         unsigned n_members;
         uint64_t held_bytes;
+        struct read_load reads;
     } recount; /* zero outside router_check() */
 };
 
@@ -58,6 +68,21 @@ static inline struct op *op_of(const struct list_node *link) {
 /* Returns the bytes that an operation is charged, both here and in the window. */
 static inline uint64_t project_queue_weight(const struct op *op) {
     return QUEUE_OP_BYTES + op->submission.bytes;
+}
+
+static inline bool read_load_includes(const struct op *op) {
+    return !op->is_write && op->routing.state == OP_FORWARDED && op->level == READ_LINEARIZABLE;
+}
+
+static inline void read_load_add(struct read_load *load, const struct op *op) {
+    load->ops++;
+    load->bytes += project_queue_weight(op);
+}
+
+static inline void read_load_remove(struct read_load *load, const struct op *op) {
+    CHECKED_ASSERT(load->ops > 0 && load->bytes >= project_queue_weight(op));
+    load->ops--;
+    load->bytes -= project_queue_weight(op);
 }
 
 /* Returns the queue that the operation would use, or NULL if that does not exist. */
@@ -78,6 +103,10 @@ void project_queue_push(struct project_queues *all, struct op *op);
 struct op *project_queue_pop(struct project_queues *all);
 /* Undoes project_queue_pop(). */
 void project_queue_put_back(struct op *op);
+/* Skips the queue's turns while a read is its first operation. It must have a read in flight. */
+void project_queue_pause(struct project_queue *queue);
+/* Ends a pause. With `may_overtake`, a queue of plain reads has the next turn. */
+void project_queue_resume(struct project_queue *queue, bool may_overtake);
 
 /* Asserts that the transition is valid. Afterwards, exactly the first `n_sendable` operations may
  * be sent. */

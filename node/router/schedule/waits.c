@@ -20,7 +20,8 @@ static enum wait_reason reason_of_unsent(const struct route *route, const struct
         (op->routing.queue != NULL && op->routing.queue->held_bytes >= QUEUE_HELD_BYTES)) {
         return op->submission.is_script ? WAIT_SCRIPT : WAIT_SCRIPT_LOCK;
     }
-    return route->window.ops >= ROUTER_WINDOW_MIN_OPS ? WAIT_WINDOW : WAIT_LEADER;
+    bool is_paused = op->routing.queue != NULL && op->routing.queue->is_paused;
+    return is_paused || route->window.ops >= ROUTER_WINDOW_MIN_OPS ? WAIT_WINDOW : WAIT_LEADER;
 }
 
 enum wait_reason waits_reason(const struct route *route, const struct op *op) {

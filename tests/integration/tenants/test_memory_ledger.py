@@ -123,7 +123,7 @@ class Ledgers(ClusterTest):
         files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
         settings = {} if has_rlimit else {"max_memory": MAX_MEMORY, "script_memory": LIMIT // 6}
-        self.cluster = self.make_cluster(n, shards=8, request_timeout_ms=30000, **settings)
+        self.cluster = self.make_cluster(n, shards=8, **settings)
         self.cluster.require_authentication()
         for node in self.cluster.nodes:
             node.run(Options.binary, {}, limit_process if has_rlimit else end_with_parent)

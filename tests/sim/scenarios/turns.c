@@ -130,6 +130,40 @@ SCENARIO(a_flood_beside_another_project) {
     }
 }
 
+/* Most of a flood of large reads waits at its gateway, where it delays no other project. */
+SCENARIO(a_flood_of_reads_beside_another_project) {
+    enum { VALUE_BYTES = 200 << 10, CONNECTIONS = 8, READS = 10 };
+    static uint8_t value[VALUE_BYTES];
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    struct node *gateway = other_node(leader_of(0)->id, 0);
+    const struct route *route = &gateway->server->router->routes[0];
+    struct conn *quiet = connect_as(gateway->id, "quiet"), *loud[CONNECTIONS];
+    for (unsigned i = 0; i < CONNECTIONS; i++) {
+        loud[i] = connect_as(gateway->id, "loud");
+    }
+    conn_send_value(loud[0], slice_make(value, sizeof value), "SET key");
+    EXPECT_NEXT("OK", loud[0]);
+    conn_send(loud[0], "GETRANGE key 0 -1");
+    (void)conn_next_reply(loud[0]);
+    conn_send(quiet, "SET key value");
+    EXPECT_NEXT("OK", quiet);
+    for (unsigned i = 0; i < CONNECTIONS * READS; i++) {
+        conn_send(loud[i % CONNECTIONS], "GETRANGE key 0 -1");
+    }
+    UNTIL(route->queues.by_project.count > 0);
+    conn_send(quiet, "GET key");
+    conn_send(quiet, "SET key other");
+    UNTIL(conn_unread_replies(quiet) == 2);
+    EXPECT(route->queues.by_project.count > 0);
+    EXPECT(count_inflight(gateway, 0) <= 2 * ROUTER_READ_WINDOW_BYTES / VALUE_BYTES);
+    EXPECT_NEXT("value", quiet);
+    EXPECT_NEXT("OK", quiet);
+    for (unsigned i = 0; i < CONNECTIONS; i++) {
+        UNTIL(conn_unread_replies(loud[i]) == READS);
+    }
+    EXPECT(route->window.reads.ops == 0 && route->queues.by_project.count == 0);
+}
+
 /* A large write uses another priority class, so it waits for the reads in flight. A steady stream
  * of new reads must not starve it. */
 SCENARIO(a_large_write_between_reads) {
