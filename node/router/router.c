@@ -363,7 +363,8 @@ void router_drain(struct route *route) {
 
 /* Whether a new operation has to queue behind the waiting ones. A read may overtake writes that
  * wait for the window, unless it has to see them. It must not overtake writes that wait for an idle
- * link, or reads could starve them. The leader's own reads are not sent, so they need no
+ * link, or reads could starve them. Plain reads stay behind their project's earlier ones, except
+ * for housekeeping. The leader's own reads are not sent, so they need no
  * ordering. */
 static bool must_queue(const struct route *route, const struct op *op) {
     if (!op->is_write && !op->after_writes && router_leads(route)) {
@@ -373,7 +374,9 @@ static bool must_queue(const struct route *route, const struct op *op) {
         return !list_empty(&route->parked);
     }
     return (!list_empty(&route->queues.turns) && (op->is_write || route->awaits_link)) ||
-           project_queue_blocks(&route->queues, op);
+           (project_queue_blocks(&route->queues, op) &&
+            (op->is_write || op->after_writes ||
+             !command_is_housekeeping(buffer_slice(&op->command))));
 }
 
 static void reset_routing(struct op *op) {

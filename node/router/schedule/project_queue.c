@@ -102,6 +102,11 @@ void project_queue_set_held(struct op *op, bool is_held) {
 void project_queue_push(struct project_queues *all, struct op *op) {
     struct project_queue *queue = project_queue_join(all, op);
     set_member_state(op, queue->state == QUEUE_OPEN || is_grant(op) ? OP_QUEUED : OP_POSTPONED);
+    /* An operator must be able to suspend a project whatever its backlog of slow reads. */
+    if (op->is_write && !is_grant(op) && command_is_housekeeping(buffer_slice(&op->command))) {
+        queue->urgent_rank = op->routing.rank;
+        queue->is_paused = false;
+    }
     list_insert_before(is_grant(op) ? queue->ops.next : &queue->ops, &op->link);
     update(queue);
 }

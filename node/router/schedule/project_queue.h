@@ -47,6 +47,7 @@ struct project_queue {
     uint64_t held_bytes;
     struct read_load reads;    /* of the members */
     bool is_paused;            /* It sends no read until one of `reads` has returned. */
+    uint64_t urgent_rank;      /* of the latest write by an operator; no earlier read pauses it */
     uint64_t deadline_ms;      /* No member times out before this time. */
     struct resender *resender; /* NULL while the queue is open */
     struct queue_recount {

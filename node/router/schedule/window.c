@@ -37,12 +37,15 @@ static bool exceeds_share(struct route *route, struct op *op) {
     uint64_t limit =
         THRESHOLD(ROUTER_READ_WINDOW_BYTES) *
         (neighbors_in_node(route, op->submission.project) ? 1 : ROUTER_READ_WINDOW_ALONE);
-    if (expected_bytes(&route->window.reads) < limit) {
+    if (expected_bytes(&route->window.reads) < limit ||
+        command_is_housekeeping(buffer_slice(&op->command))) {
         return false;
     }
-    const struct read_load *own = &project_queue_join(&route->queues, op)->reads;
-    return expected_bytes(own) > limit / route->queues.by_project.count ||
-           (own->reply_bytes == 0 && own->ops >= ROUTER_READ_WINDOW_PROBES);
+    const struct project_queue *queue = project_queue_join(&route->queues, op);
+    const struct read_load *own = &queue->reads;
+    return op->routing.rank > queue->urgent_rank &&
+           (expected_bytes(own) > limit / route->queues.by_project.count ||
+            (own->reply_bytes == 0 && own->ops >= ROUTER_READ_WINDOW_PROBES));
 }
 
 bool router_window_delays_read(struct route *route, struct op *op) {

@@ -164,6 +164,34 @@ SCENARIO(a_flood_of_reads_beside_another_project) {
     EXPECT(route->window.reads.ops == 0 && route->queues.by_project.count == 0);
 }
 
+/* Reads that follow a write wait in the same queue as an operator's writes to their project. */
+SCENARIO(an_operator_does_not_wait_for_the_read_window) {
+    enum { VALUE_BYTES = 200 << 10, READS = 60 };
+    static uint8_t value[VALUE_BYTES];
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    struct node *gateway = other_node(leader_of(0)->id, 0);
+    const struct route *route = &gateway->server->router->routes[0];
+    struct conn *loud = connect_as(gateway->id, "loud"), *admin = conn_open(gateway->id);
+    conn_send_value(loud, slice_make(value, sizeof value), "SET key");
+    EXPECT_NEXT("OK", loud);
+    conn_send(loud, "GETRANGE key 0 -1");
+    (void)conn_next_reply(loud);
+    EXPECT_ANSWER("OK", gateway->id, "SET key value");
+    partition_network((uint64_t)1 << gateway->id);
+    conn_send(loud, "SET other value");
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(loud, "GETRANGE key 0 -1");
+    }
+    run_for_ms(20);
+    EXPECT(route->window.ops == 1 && route->window.reads.ops < READS / 3);
+    conn_send(admin, "PROJECT SET-LIMITS loud RATE 100");
+    run_for_ms(20);
+    EXPECT(route->window.ops == 2);
+    partition_network(0);
+    EXPECT_NEXT("OK", admin);
+}
+
 /* A large write uses another priority class, so it waits for the reads in flight. A steady stream
  * of new reads must not starve it. */
 SCENARIO(a_large_write_between_reads) {
