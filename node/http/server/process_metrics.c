@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "node/http/server/http_internal.h"
+#include "node/lsm/memtable/row_memory.h"
 #include "node/process/crash.h"
 #include "os/clock.h"
 
@@ -36,7 +37,7 @@ void process_metrics_gather(struct metrics_process *process, uint64_t start_ms, 
     process->age_ms = now_ms > taken_ms ? now_ms - taken_ms : 0;
     size_t allocated = heap.uordblks + heap.hblkhd, cached = mem_cached_bytes();
     cached = cached < allocated ? cached : allocated; /* They are not measured at the same time. */
-    process->heap_bytes = allocated - cached;
+    process->heap_bytes = allocated - cached + row_memory_pooled_bytes();
     process->heap_free_bytes = heap.fordblks + cached;
     process->cpu_ms = milliseconds_of(usage.ru_utime) + milliseconds_of(usage.ru_stime);
     process->open_files = count_open_files();

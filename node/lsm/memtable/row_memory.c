@@ -23,6 +23,7 @@ enum { POOLED_SIZE_MAX = 1 << (SMALLEST_BITS + SIZE_CLASSES / CLASSES_PER_DOUBLI
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct pool sizes[SIZE_CLASSES];
+static size_t pooled_bytes;
 
 /* Returns the exponent of the largest power of two below `size`. */
 static unsigned log2_below(size_t size) {
@@ -55,6 +56,7 @@ void *row_memory_alloc(size_t size) {
         mem_trim(true); /* Cached blocks count toward the process's limit. */
         block = pool_alloc(pool_for(size));
     }
+    pooled_bytes += size;
     pthread_mutex_unlock(&lock);
     if (block == NULL) {
         mem_exhausted(size);
@@ -69,7 +71,15 @@ void row_memory_free(void *block, size_t size) {
     }
     pthread_mutex_lock(&lock);
     pool_release(pool_for(size), block);
+    pooled_bytes -= size;
     pthread_mutex_unlock(&lock);
+}
+
+size_t row_memory_pooled_bytes(void) {
+    pthread_mutex_lock(&lock);
+    size_t bytes = pooled_bytes;
+    pthread_mutex_unlock(&lock);
+    return bytes;
 }
 
 void *row_free_list_alloc(struct row_free_list *free_list, size_t size) {

@@ -9,6 +9,8 @@ size_t row_memory_size(size_t size);
 /* `size` is what row_memory_size() returned. Stops the process when there is no memory. */
 void *row_memory_alloc(size_t size);
 void row_memory_free(void *block, size_t size);
+/* Returns the size of the blocks in use that do not come from malloc(). */
+size_t row_memory_pooled_bytes(void);
 
 enum { ROW_FREE_LIST_MAX = 128 };
 
