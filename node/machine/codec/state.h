@@ -54,7 +54,6 @@ struct machine_state {
     uint64_t sessions;         /* idempotency sessions */
     uint64_t session_bytes;    /* their size, as counted toward the limit */
     uint64_t session_memory_bytes; /* their footprint; see exec/once/once_table.h */
-    uint64_t row_memory_bytes;     /* of all rows that are unflushed or cached */
     uint64_t unflushed_rows;       /* rows that the next flush writes */
     bool has_many_rows;            /* unflushed rows use much of the row memory */
     bool is_full;                  /* entries should wait for the running flush to free memory */

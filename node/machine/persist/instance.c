@@ -140,7 +140,6 @@ struct machine_state machine_state(const struct machine *machine) {
     state.sessions = machine->executor.once.count;
     state.session_bytes = machine->executor.once.bytes;
     state.session_memory_bytes = machine->executor.once.footprint;
-    state.row_memory_bytes = memory.bytes;
     return state;
 }
 
