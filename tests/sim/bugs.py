@@ -293,6 +293,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a plan offers to empty a child whose projects an older replica of its parent has",
         "scenario/older_replica_of_its_ancestor", "node/cluster/recovery/controller.c",
         "is_intact(own) && own->replica.applied < split->index", "own->replica.applied == 0"),
+    "recovery-forgets-level": (
+        "a survivor that has restarted ignores the feature level in its log",
+        "scenario/finds_the_level_in_the_log", "node/cluster/recovery/log_scanner.c",
+        "    return scanner->level;", "    return scanner->level * 0;"),
+    "recovery-replays-corrupt-record": (
+        "a plan replays a log on top of a copy from before a corrupt record",
+        "scenario/replays_no_corrupt_record", "node/cluster/recovery/log_scanner.c",
+        "scanner->scans_all[shard] ? 0 : applied_index", "false ? 0 : applied_index"),
     "recovery-revives-split": (
         "a node learns a split from a backup, although an earlier recovery has abandoned it",
         "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",
@@ -662,6 +670,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a pipelined read keeps a result that is older than that of the read before it",
         "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/replies/read_order.c",
         "slot->op.run.seen_index < least->index", "slot->op.run.seen_index == 0"),
+    "script-resent-late": (
+        "a script whose refusal was lost is resent after a later script of its client has run",
+        "scenario/keeps_the_order_of_scripts", "node/router/outcomes/script_order.c",
+        "    if (op == oldest) {", "    if (op->routing.sequence >= oldest->routing.sequence) {"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
         "scenario/counts_as_age", "node/router/router_remote.c",

@@ -11,7 +11,7 @@ const { HostTurns } = require('./host-turns.js');
 const { ForwardedWatch } = require('./host-watch.js');
 const { Kv } = require('./kv.js');
 const { optionsOf } = require('./options.js');
-const { clearTimeout, setTimeout, uniqueId } = require('./runtime.js');
+const { clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 const { returns, withSignature } = require('./signatures.js');
 const { toWire } = require('./wire.js');
 
@@ -23,6 +23,7 @@ const LOCK_BYTES_MAX = 65 * 1024; // key and value
 
 /** @typedef {typeof DEFAULT_LIMITS} Limits */
 /** @typedef {Record<string, any>} Message */
+/** @typedef {{ text: string, bytes: number, receivedAt: number }} Deposit */
 
 /** @param {any} error */
 function describeError(error) {
@@ -47,6 +48,9 @@ class Session {
   /** @type {CallTable<Promise<void>>} */
   #calls = new CallTable();
   #callBytes = 0;
+  /** @type {Map<number, Deposit>} */
+  #deposits = new Map(); // see guest-deposits.js; they are kept as text, whose size the limit bounds
+  #depositBytes = 0;
   /** @type {Map<number, ForwardedWatch>} */
   #watches = new Map();
   /** @type {Map<number, { key: string, value: string }>} */
@@ -103,8 +107,10 @@ class Session {
     this.#channel.close();
     this.#watches.forEach((watch) => watch.close());
     this.#turns.close();
+    const deposited = [...this.#deposits.values()].map((deposit) => this.#runDeposit(deposit));
+    this.#deposits.clear();
     // A call in flight may still take a lock. A lock that cannot be released expires, because nobody renews it.
-    await Promise.all(this.#calls.values());
+    await Promise.allSettled([...this.#calls.values(), ...deposited]);
     await Promise.allSettled([...this.#locks.values()].map(({ key, value }) => this.#project.command(['DELEX', key, 'IFEQ', value])));
     this.#resolveClosed(reason);
   }
@@ -152,15 +158,52 @@ class Session {
         this.#watches.delete(id);
         this.#locks.delete(id);
         this.#turns.cancel(id);
+        this.#dropDeposit(id);
       } else if (!Number.isSafeInteger(id) || this.#isInUse(id)) {
         throw new TypeError('a request needs an integer ID that is not in use');
       } else {
         this.#highestId = Math.max(this.#highestId, id);
-        this.#request(message, Buffer.byteLength(text));
+        this.#dropDeposit(id);
+        if (type === 'deposit') {
+          this.#addDeposit(id, text);
+        } else {
+          this.#request(message, Buffer.byteLength(text));
+        }
       }
     } catch (error) {
       void this.#end(new KvError('PROTOCOL', `invalid message: ${/** @type {Error} */ (error).message}`));
     }
+  }
+
+  /**
+   * @param {number} id
+   * @param {string} text
+   */
+  #addDeposit(id, text) {
+    const bytes = Buffer.byteLength(text);
+    if (this.#deposits.size >= this.#limits.maxCalls || this.#depositBytes + bytes > this.#limits.maxMessageBytes) {
+      throw new RangeError('the deposits of the sandbox exceed maxCalls or maxMessageBytes');
+    }
+    this.#deposits.set(id, { text, bytes, receivedAt: now() });
+    this.#depositBytes += bytes;
+  }
+
+  /**
+   * The timeout runs from the call. Otherwise, stopping a guest that hangs would overwrite what others have written since.
+   * @param {Deposit} deposit
+   */
+  async #runDeposit({ text, receivedAt }) {
+    const { request } = JSON.parse(text);
+    const timeout = Math.floor(receivedAt + (check.timeout(request.timeout) || this.#project.timeout) - now());
+    if (timeout > 0) {
+      await this.#run({ ...request, timeout });
+    }
+  }
+
+  /** @param {number} id */
+  #dropDeposit(id) {
+    this.#depositBytes -= this.#deposits.get(id)?.bytes ?? 0;
+    this.#deposits.delete(id);
   }
 
   /**
@@ -189,7 +232,7 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    const features = { turns: true, linearizable: this.#project.isLinearizable };
+    const features = { turns: true, deposits: true, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
     this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), ...features }));
   }
 
@@ -216,19 +259,25 @@ class Session {
     }
   }
 
+  /** @param {Message} request */
+  #run({ type, words, commands, timeout, linearizable }) {
+    const project = linearizable === true ? this.#project.linearizable() : this.#project;
+    return type === 'command'
+      ? project.relay(parseCommand(words, false), { timeout })
+      : project.transaction(parseTransaction(commands), { timeout });
+  }
+
   /**
    * @param {Message} message
    * @param {number} bytes
    */
-  #call({ type, id, words, commands, timeout, linearizable }, bytes) {
+  #call(message, bytes) {
+    const { id } = message;
     const { maxCalls, maxMessageBytes } = this.#limits;
     if (this.#calls.size >= maxCalls || this.#callBytes + bytes > maxMessageBytes) {
       throw busy(this.#calls.size >= maxCalls ? 'maxCalls' : 'maxMessageBytes');
     }
-    const project = linearizable === true ? this.#project.linearizable() : this.#project;
-    const reply = type === 'command'
-      ? project.relay(parseCommand(words, false), { timeout })
-      : project.transaction(parseTransaction(commands), { timeout });
+    const reply = this.#run(message);
     this.#callBytes += bytes;
     const release = () => {
       this.#calls.take(id);

@@ -96,6 +96,25 @@ SCENARIO(quorum_loss_recovery_needs_level_4) {
     EXPECT(has(call_node(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
 }
 
+/* The survivor restarts before its first flush, and cannot apply its log without a quorum. */
+SCENARIO(quorum_loss_recovery_finds_the_level_in_the_log) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    loss_use_checks();
+    EXPECT_ANSWER("OK", 1, "SET key value");
+    run_for_ms(200);
+    for (unsigned id = 1; id <= 3; id++) {
+        node_kill(cluster_node(id), false);
+    }
+    struct node *survivor = cluster_node(1);
+    node_start(survivor);
+    run_for_ms(3000);
+    EXPECT(shards_get(survivor->server->shards, 0)->state.level < MACHINE_LEVEL_4);
+    EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
+    EXPECT_ANSWER("value", 1, "GET key");
+}
+
 static bool loses_entries_for_node_1(unsigned from, unsigned to,
                                      const struct peer_message *message) {
     (void)from;
@@ -507,6 +526,32 @@ SCENARIO_SEEDS(quorum_loss_replays_the_log_of_a_damaged_replica_on_an_older_one,
     EXPECT(has(loss_plan(1), "source, replayed, node, 1"));
     recover_and_replace((scenario_seed() - 1) % 4);
     EXPECT(text_starts_with(loss_ask(3, 0, "MGET late cold"), "[20, " COLD_VALUE));
+}
+
+/* Node 1 has applied the damaged record, so only a replay would read it. With seed 2, node 4 has
+ * applied it too, and the replay begins behind it. */
+SCENARIO_SEEDS(quorum_loss_replays_no_corrupt_record, 2) {
+    bool is_replayed = scenario_seed() == 2;
+    start_with_cold_key();
+    lose_messages(is_replayed ? NULL : starves_node_4);
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET other a-damaged-record"), "OK"));
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET other intact"), "OK")); /* before any flush */
+    run_for_ms(200);
+    lose_messages(starves_node_4);
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET late kept"), "OK"));
+    run_for_ms(200);
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    restart(1); /* This empties the log's cache. */
+    UNTIL(loss_survivors_are_connected());
+    corrupt_cold_key(cluster_node(1));
+    loss_corrupt_log_record(cluster_node(1), "a-damaged-record");
+    const char *plan = loss_plan(1);
+    EXPECT(has(plan, is_replayed ? "source, replayed, node, 1" : "source, replica, node, 4"));
+    EXPECT(has(plan, "unused_log_index, 0") == is_replayed);
+    loss_recover(0);
+    EXPECT(text_starts_with(loss_ask(4, 0, "MGET late cold"),
+                            is_replayed ? "[kept, " COLD_VALUE : "[nil, " COLD_VALUE));
 }
 
 SCENARIO_SEEDS(quorum_loss_recovery_is_repeated_if_its_only_copy_is_damaged, 2) {
