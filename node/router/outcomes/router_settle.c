@@ -374,7 +374,9 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
         router_note_held(route, op, reply->held_for < WAIT_REASONS ? reply->held_for : WAIT_NONE);
-        router_leave_window(route, op); /* Other projects must not wait for it. */
+        if (op->is_write) {
+            router_leave_window(route, op); /* Other projects must not wait for it. */
+        }
         router_drain(route);
         return;
     }
@@ -387,6 +389,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
+    router_window_note_reply(route, op, reply->result.data.size);
     if (is_result) {
         note_script_result(route, op, &reply->result);
     }
