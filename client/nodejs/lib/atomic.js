@@ -13,6 +13,8 @@ const PARTS_MAX = 1000;
 const SET = ['expiresAt', 'keepTtl'];
 
 /** @typedef {import('./index.js').CommitResult} CommitResult */
+/** @typedef {import('./index.js').CallOptions} CallOptions */
+/** @typedef {(ask: Link['ask'], options: CallOptions | undefined) => Promise<any>} Commit */
 
 /**
  * What it needs of a kv.
@@ -23,6 +25,7 @@ const SET = ['expiresAt', 'keepTtl'];
  * @property {boolean} isRich
  * @property {number} timeout the default of calls
  * @property {import('./signatures.js').TrackCall} [trackCall]
+ * @property {(words: string[], options: CallOptions | undefined, commit: Commit) => Promise<any>} [inStrictOrder]
  */
 
 /** @typedef {{ key: string, kind: 'check' | 'read' | 'write', words: string[], lease?: import('./queue-job.js').Lease }} Part */
@@ -195,11 +198,16 @@ class Atomic {
 
   /** @param {{ timeout?: number, signal?: AbortSignal }} [options] */
   #send(options) {
-    const { ask, isRich, timeout } = this.#link;
+    const { ask, inStrictOrder, isRich, timeout } = this.#link;
     const parts = this.#parts.map(({ words }) => words);
-    return isRich
-      ? commitWithBigInts(ask, parts, check.timeout(options?.timeout) || timeout, options?.signal)
-      : ask(['ATOMIC', ...parts.flat()], options);
+    if (!isRich) {
+      return ask(['ATOMIC', ...parts.flat()], options);
+    }
+    /** @type {Commit} */
+    const commit = (send, limits) => commitWithBigInts(send, parts, check.timeout(limits?.timeout) || timeout, limits?.signal);
+    return inStrictOrder !== undefined && parts.some(([operation]) => operation === 'SUM')
+      ? inStrictOrder(['ATOMIC', ...parts.flat()], options, commit)
+      : commit(ask, options);
   }
 
   /**

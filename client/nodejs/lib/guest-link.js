@@ -12,6 +12,7 @@ const { GuestTurns } = require('./guest-turns.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { clearTimeout, hasTimers, now, seedIds, setTimeout } = require('./runtime.js');
+const { UpdateOrder } = require('./update-order.js');
 const { Watchdog } = require('./watchdog.js');
 const { fromWire, toWire } = require('./wire.js');
 
@@ -172,6 +173,7 @@ class GuestLink extends CommandLink {
     this.#greeting?.reject(error());
     this.#queued.forEach((_, id) => this.#remove(id)?.reject(error()));
     this.#sent.entries().forEach(([id, call]) => this.#remove(id)?.reject(unanswered(call, error())));
+    UpdateOrder.releaseAll(this);
     this.#watchdog.stop();
     this.watches.forEach((_, id) => this.#endWatch(id, error()));
     this.#locks.forEach((onLost) => onLost());

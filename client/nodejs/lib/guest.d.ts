@@ -8,6 +8,11 @@ export interface GuestOptions {
   timeout?: number;
   /** Selects how set() encodes values. The default is the `values` option of the host's kv. */
   values?: 'json' | 'rich';
+  /**
+   * Makes later calls on a key wait until an earlier stream, update(), getOrSet() or sum of rich values has ended. They
+   * fail with TIMEOUT if that takes longer than their timeout. The default is false.
+   */
+  strictOrder?: boolean;
 }
 
 export interface GuestKv extends Kv {

@@ -12,20 +12,26 @@ const GREETING_MS = 30000;
 
 /**
  * @param {unknown} channel
- * @param {{ timeout?: number, values?: 'json' | 'rich' }} [options]
+ * @param {{ timeout?: number, values?: 'json' | 'rich', strictOrder?: boolean }} [options]
  */
 async function connectGuest(channel, options) {
-  optionsOf(options, ['timeout', 'values'], 'connectGuest()');
+  optionsOf(options, ['timeout', 'values', 'strictOrder'], 'connectGuest()');
   const timeout = check.timeout(options?.timeout) || GREETING_MS;
   check.form(options?.values);
+  const { strictOrder = false } = options || {};
+  check.flag(strictOrder, 'strictOrder');
   const link = new GuestLink(channel);
   const welcome = await link.greet(timeout);
+  if (strictOrder && !link.mayHoldCalls) {
+    link.close();
+    throw new KvError('UNSUPPORTED', 'strictOrder needs a host that keeps the order of calls: upgrade the package of the host');
+  }
   const values = options?.values ?? welcome.values;
   /** @type {any} */
   let leadingKv; // Most invocations never need it.
   const leading = () => (leadingKv ??= new Kv(link, LINEARIZABLE, welcome.project, 0, { values }));
   const isEventual = welcome.eventual === true;
-  const kv = new Kv(link, 0, welcome.project, 0, { values, isEventual, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
+  const kv = new Kv(link, 0, welcome.project, 0, { values, isEventual, strictOrder, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
   // Assigning further properties would make V8 store the object as a hash table, which slows down every call.
   return Object.defineProperties(kv, Object.getOwnPropertyDescriptors({ close: () => link.close(), drain: () => link.drain() }));
 }

@@ -24,7 +24,8 @@ const rich = require('./rich.js');
 const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
-const { getStream, setStream } = require('./streams.js');
+const { getStream, setStream, singlePiece } = require('./streams.js');
+const { runInStrictOrder } = require('./strict-order.js');
 const { update } = require('./update.js');
 const { DATES, rangeWords, toDays } = require('./usage.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
@@ -43,6 +44,9 @@ const COMMAND_OF = new Map([
   [Op.CLEAR, 'FLUSHDB'],
   [Op.LIST, 'BROWSE'],
 ]);
+
+// The addon closes a project when its kv is garbage-collected, so the kv for its steps must keep it alive.
+const ownersOfSteps = new WeakMap();
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -211,8 +215,9 @@ class Kv {
   #misses;
   #running = new RunningCalls();
   #changes;
+  #steps; // With strictOrder, the kv that runs the calls of several steps.
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false, strictOrder = false } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
@@ -221,6 +226,10 @@ class Kv {
     this.#leading = leading ?? (() => this);
     this.#isEventual = isEventual;
     this.#token = token;
+    if (strictOrder) {
+      this.#steps = new Kv(batch, project, name, timeout, { values, leading, token, isEventual });
+      ownersOfSteps.set(this.#steps, this);
+    }
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
@@ -454,6 +463,9 @@ class Kv {
   async getStream(key, options) {
     const given = optionsOf(options) ?? undefined;
     check.key(key);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['GET', key], given, (limits) => this.#steps.getStream(key, limits));
+    }
     const leading = this.#leading();
     if (leading !== this) {
       await this.has(key, given); // The other handle would not wait for the earlier writes of this one.
@@ -467,6 +479,11 @@ class Kv {
     const given = optionsOf(options, WRITE) ?? undefined;
     const link = this.#streamLink({ timeout: given?.timeout });
     const setWhole = (bytes) => this.setBytes(key, bytes, ttlMs, given);
+    if (this.#steps !== undefined) {
+      const whole = singlePiece(check.source(source));
+      const upload = (limits) => this.#steps.setStream(key, source, ttlMs, limits);
+      return whole === undefined ? this.#inStrictOrder(['SET', key], given, upload) : setWhole(whole);
+    }
     return setStream(link, key, check.source(source), ttlMs, setWhole, check.signal(given?.signal));
   }
 
@@ -498,9 +515,12 @@ class Kv {
       throw new TypeError(`update() needs a function from the old value to the new one, not ${check.describe(change)}`);
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['SET', key], options, (limits) => this.#steps.update(key, change, ttl, limits));
+    }
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const limits = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
-    const place = this.#running.beginUpdate(key);
+    const place = this.#running.beginUpdate(this.#batch, key);
     return update({
       link: this.#batch,
       project: this.name,
@@ -533,6 +553,9 @@ class Kv {
       throw new TypeError(`getOrSet() needs a function that returns the value, not ${check.describe(load)}`);
     }
     const ttlMs = check.ttl(ttl);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['SET', key], options, (limits) => this.#steps.getOrSet(key, load, ttl, limits));
+    }
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
     const stored = this.getText(key, { timeout, signal });
@@ -562,10 +585,16 @@ class Kv {
 
   // Several keys at once, all or nothing: what it is told, commit() does.
   atomic() {
-    const ask = (words, options) => (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
+    const ask = (words, options) => this.#askForAtomic(words, options);
+    const inStrictOrder = this.#steps && ((words, options, commit) =>
+      this.#inStrictOrder(words, options, (limits) => commit((...step) => this.#steps.#askForAtomic(...step), limits)));
     const timeout = this.#timeout || this.#batch.timeout;
     const { trackCall } = this.#batch;
-    return new Atomic({ ask, encode: this.#encode, decode: toJson, isRich: this.#encode === rich.encode, timeout, trackCall });
+    return new Atomic({ ask, encode: this.#encode, decode: toJson, isRich: this.#encode === rich.encode, timeout, trackCall, inStrictOrder });
+  }
+
+  #askForAtomic(words, options) {
+    return (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
   }
 
   lock(name, options) {
@@ -606,6 +635,9 @@ class Kv {
   }
 
   #incr(key, by, ttl, options) {
+    if (this.#steps !== undefined && this.#encode === rich.encode) {
+      return this.#inStrictOrder(['SET', check.key(key)], options, (limits) => this.#steps.#incr(key, by, ttl, limits));
+    }
     const sum = new Promise((resolve, reject) => {
       check.key(key);
       check.addend(by);
@@ -787,6 +819,11 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
+  // `words` is a command that uses the same keys as the call.
+  #inStrictOrder(words, options, run) {
+    return runInStrictOrder(() => this.#running.reserve(this.#batch, words), options, this.#timeout || this.#batch.timeout, run);
+  }
+
   // Returns the request's footprint if it must wait for an update(). An eventual read has no order to keep.
   #precede(commands) {
     const footprint = this.#running.precede(commands);
@@ -810,7 +847,7 @@ class Kv {
 
   #hold(footprint, op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
     const send = (left, abort, fail) => this.#send(op, key, value, number, extra, left, abort, resolve, fail, decode);
-    this.#sendAfterUpdates(footprint, { size: key.length + value.length, timeout, signal }, send, reject);
+    this.#sendAfterUpdates(footprint, { size: key.length + value.length, timeout, signal, strictWaitMs: this.#batch.timeout }, send, reject);
   }
 
   // A guest leaves a copy with its host, so that the call is not lost if the guest ends first.
@@ -852,7 +889,7 @@ class Kv {
     }
     const { size, replay } = record(write);
     const send = (left, abort, fail) => this.#sendPieces(op, n, replay, left, abort, resolve, fail, decode, extra);
-    this.#sendAfterUpdates(footprint, { size, timeout, signal }, send, reject);
+    this.#sendAfterUpdates(footprint, { size, timeout, signal, strictWaitMs: this.#batch.timeout }, send, reject);
   }
 
   #sendPieces(op, n, write, timeout, signal, resolve, reject, decode, extra) {

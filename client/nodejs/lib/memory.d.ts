@@ -12,6 +12,11 @@ export interface MemoryKvOptions {
   /** Selects how set() encodes values. The default is 'json'; 'rich' preserves types such as Date and Map. */
   values?: 'json' | 'rich';
   /**
+   * Makes later calls on a key wait until an earlier stream, update(), getOrSet() or sum of rich values has ended. They
+   * fail with TIMEOUT if that takes longer than their timeout. The default is false.
+   */
+  strictOrder?: boolean;
+  /**
    * Keeps the data in this file between runs, in the format of `invoke-kv export --format lines`. A write resolves when it
    * is saved. A missing file is created, and createMemoryKv() throws for a damaged one. Only one `kv` may write to a file.
    */

@@ -30,7 +30,7 @@ class RunningCalls {
   /** @type {Map<string, Generation>} */
   #generations = new Map();
   /** @type {UpdateOrder | undefined} */
-  updates; // exists while an update() is running
+  updates; // exists while an update() or a call with a reservation is running
   #isOwnRequest = false;
   #isUpdateRequest = false;
 
@@ -122,16 +122,35 @@ class RunningCalls {
     }
   }
 
-  /** @param {string} key */
-  beginUpdate(key) {
+  /**
+   * @param {object} link
+   * @param {string} key
+   */
+  beginUpdate(link, key) {
     this.#notify({ uses: [{ key, by: 'set' }], clears: false });
-    const updates = (this.updates ??= new UpdateOrder(() => {
+    return this.#orderOf(link).beginUpdate(key);
+  }
+
+  /**
+   * Takes the place of a call that uses the same keys as this command.
+   * @param {object} link
+   * @param {string[]} words
+   */
+  reserve(link, words) {
+    const footprint = footprintOf([words]);
+    this.#notify(footprint);
+    return this.#orderOf(link).reserve(footprint, words.reduce((size, word) => size + word.length, 0));
+  }
+
+  /** @param {object} link */
+  #orderOf(link) {
+    const updates = (this.updates ??= new UpdateOrder(link, () => {
       // The timer of a function can outlive its aborted update.
       this.updates = this.updates === updates ? undefined : this.updates;
       this.#update();
     }));
     this.isIdle = false;
-    return updates.beginUpdate(key);
+    return updates;
   }
 
   /** @param {string} id */

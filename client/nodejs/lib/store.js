@@ -8,9 +8,10 @@ const { CALL, optionsOf } = require('./options.js');
 const { Projects } = require('./projects.js');
 const { Op, StoreEvent } = require('./protocol.js');
 const { declareMethods, INDEXED, resolves, returns } = require('./signatures.js');
+const { UpdateOrder } = require('./update-order.js');
 
 const LEVELS = ['linearizable', 'session', 'eventual'];
-const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create', 'strictOrder'];
 const COMMAND = [...CALL, 'node'];
 
 const SLOW_DNS_PINGS = 6; // 30 s with the default timeout
@@ -57,7 +58,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
   }
 
   project(name, options) {
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false } =
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false, strictOrder = false } =
       optionsOf(options, PROJECT, 'project()') ?? {};
     check.projectName(name);
     if (check.flag(create, 'create') && token) {
@@ -72,7 +73,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
     const form = check.form(values);
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create]);
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, check.flag(strictOrder, 'strictOrder')]);
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;
@@ -81,8 +82,8 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw errorOf(4);
     }
     const isLeading = consistency === 'linearizable';
-    const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
-    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '', isEventual: consistency === 'eventual' });
+    const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0, strictOrder: false });
+    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '', isEventual: consistency === 'eventual', strictOrder });
     const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
@@ -117,6 +118,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
 
   // Requests under way end with the error CLOSED, or UNKNOWN_OUTCOME for writes that had been sent.
   close() {
+    UpdateOrder.releaseAll(this.#batch);
     this.#closing ??= this.#batch.close();
     return this.#closing;
   }

@@ -296,4 +296,4 @@ async function setStream(link, key, source, ttlMs, setWhole, signal) {
   }
 }
 
-module.exports = { getStream, setStream };
+module.exports = { getStream, setStream, singlePiece };

@@ -4,6 +4,8 @@
 // function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
 // A waiting call on several keys can pass the wait on to any key, so while there is one, a call on any key does the same.
 // Released updates stay correct because of their version check, and all other calls keep their order.
+//
+// A kv with strictOrder uses reserve() instead, whose places are released only when their calls end or the link closes.
 'use strict';
 
 const { onAbort } = require('./abort.js');
@@ -11,11 +13,16 @@ const { errorFor } = require('./errors.js');
 const { textOf } = require('./footprint.js');
 const { clearTimeout, now, setTimeout } = require('./runtime.js');
 const { KEPT, shortKey } = require('./short-key.js');
+const { strictTimeout } = require('./strict-order.js');
 const { PATIENCE_MS } = require('./turns.js');
 
 const WAITING_MAX = 100000;
 const WAITING_SIZE_MAX = 256 * 1024 * 1024;
 
+/** @type {WeakMap<object, Set<UpdateOrder>>} For each link, the orders in which calls may be waiting. */
+const ordersOfLinks = new WeakMap();
+
+/** @typedef {{ granted: Promise<void> | undefined, end: () => void }} Reservation see UpdatePlace */
 /** @typedef {{ uses: { key: string | Uint8Array }[], clears?: boolean, prefix?: string }} Footprint */
 
 /**
@@ -92,11 +99,30 @@ class UpdateOrder {
   #lastPosition = 0;
   #waiting = 0;
   #waitingSize = 0;
+  /** @type {{ holders: Set<Place> } | undefined} */
+  #reserved;
+  #link;
   #onIdle;
 
-  /** @param {() => void} onIdle */
-  constructor(onIdle) {
+  /**
+   * @param {object} link
+   * @param {() => void} onIdle
+   */
+  constructor(link, onIdle) {
+    this.#link = link;
     this.#onIdle = onIdle;
+  }
+
+  /**
+   * Starts the waiting calls of a link that is closing. The calls ahead of them can send nothing more, so the order holds.
+   * @param {object} link
+   */
+  static releaseAll(link) {
+    for (const order of ordersOfLinks.get(link) ?? []) {
+      for (const key of order.#reserved ? [order.#reserved] : [...order.#keys.values()]) {
+        order.#release(key, [...key.holders]);
+      }
+    }
   }
 
   /** @param {string} key */
@@ -120,9 +146,11 @@ class UpdateOrder {
     place.position = ++this.#lastPosition;
     if (predecessors.size > 0) {
       if (this.#waiting >= WAITING_MAX || this.#waitingSize + size > WAITING_SIZE_MAX) {
-        throw errorFor('BUSY', 'too many calls are waiting for an update() that is still running; await it first');
+        throw errorFor('BUSY', 'too many calls are waiting for an update() or another call that is still running; await it first');
       }
-      this.#waiting++;
+      if (this.#waiting++ === 0) {
+        ordersOfLinks.set(this.#link, (ordersOfLinks.get(this.#link) ?? new Set()).add(this));
+      }
       this.#waitingSize += size;
       predecessors.forEach((other) => other.followers.push(place));
       for (const key of this.#wideWaiting > 0 ? this.#pending : select(this.#keys, footprint)) {
@@ -144,7 +172,7 @@ class UpdateOrder {
   }
 
   /**
-   * @param {UpdatedKey} key
+   * @param {{ holders: Set<Place> }} key
    * @param {Place[]} updates
    */
   #release(key, updates) {
@@ -156,7 +184,9 @@ class UpdateOrder {
       this.#lastClear = this.#lastClear === place ? undefined : this.#lastClear;
       for (const follower of place.followers.splice(0)) {
         if (--follower.predecessors === 0) {
-          this.#waiting--;
+          if (--this.#waiting === 0) {
+            ordersOfLinks.get(this.#link)?.delete(this);
+          }
           this.#wideWaiting -= Number(follower.isWide);
           this.#waitingSize -= follower.size;
           follower.read = follower.isHolding && follower.position <= (place.read?.lastPosition ?? 0) ? place.read : undefined;
@@ -167,19 +197,21 @@ class UpdateOrder {
         }
       }
     }
-    if (this.#keys.size === 0) {
+    if (this.#keys.size === 0 && !this.#reserved?.holders.size) {
       this.#onIdle();
     }
   }
 
   /**
    * Sends a request after the updates that delay it. They have deadlines, so a default timeout can start afterwards.
+   * Reservations have none, so `strictWaitMs` limits the wait for them.
    * @param {Footprint} footprint
-   * @param {{ size: number, timeout: number, signal: AbortSignal | undefined }} request a timeout of 0 means the default
+   * @param {{ size: number, timeout: number, signal: AbortSignal | undefined, strictWaitMs: number }} request
+   *   a timeout of 0 means the default
    * @param {(timeout: number) => void} send
    * @param {(error: unknown) => void} reject
    */
-  hold(footprint, { size, timeout, signal }, send, reject) {
+  hold(footprint, { size, timeout, signal, strictWaitMs }, send, reject) {
     const place = this.#add(footprint, size);
     const deadline = now() + timeout;
     const stopWaiting = () => {
@@ -191,7 +223,9 @@ class UpdateOrder {
       stopWaiting();
       reject(error);
     };
-    const timer = timeout > 0 ? setTimeout(() => fail(errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline')), timeout) : undefined;
+    const expire = () => fail(this.#reserved ? strictTimeout() : errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline'));
+    const waitMs = timeout || (this.#reserved ? strictWaitMs : 0);
+    const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
       stopWaiting();
@@ -200,6 +234,22 @@ class UpdateOrder {
       } catch (error) {
         reject(error);
       }
+    };
+  }
+
+  /**
+   * @param {Footprint} footprint
+   * @param {number} size
+   * @returns {Reservation}
+   */
+  reserve(footprint, size) {
+    const place = this.#add(footprint, size);
+    const reserved = (this.#reserved ??= { holders: new Set() });
+    reserved.holders.add(place);
+    place.isHolding = true;
+    return {
+      granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
+      end: () => this.#release(reserved, [place]),
     };
   }
 

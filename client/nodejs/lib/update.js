@@ -94,4 +94,4 @@ async function update({ link, project, key, place, read, decode, write }, change
   throw errorOf(10, `update() timed out because of concurrent writes or a slow function, on the key ${JSON.stringify(key)}`);
 }
 
-module.exports = { update };
+module.exports = { update, waitFor };

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { connectGuest } from 'invoke-kv/guest';
 import { serveKv } from 'invoke-kv/host';
+import { createMemoryKv } from 'invoke-kv/memory';
 import { urls } from './lib/over-fetch.mjs';
 import { kill, leader, open, projectName, restart, until } from './lib/store.mjs';
 
@@ -52,10 +53,10 @@ const CALLS = [
 ];
 
 // Compares the results of unawaited calls with those of the same calls when each is awaited.
-async function compareWithAwaited(kv, prefix, seed, length, reference = kv) {
+async function compareWithAwaited(kv, prefix, seed, length, reference = kv, kinds = CALLS) {
   const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
   const keys = times(3, (i) => `${prefix}:${i}`);
-  const calls = times(length, (n) => [CALLS[below(CALLS.length)], keys[below(3)], keys[below(3)], n]);
+  const calls = times(length, (n) => [kinds[below(kinds.length)], keys[below(3)], keys[below(3)], n]);
   calls.push([(each) => each.getMany(keys)], [(each) => each.deleteMany(keys)]);
   const expected = [];
   for (const [call, ...args] of calls) {
@@ -69,6 +70,63 @@ test('random unawaited calls have the results of awaited ones', async (context) 
   const session = /** @type {const} */ ({ create: true, consistency: 'session' });
   const handles = [...await handlesOf(context, name), { kv: addon.project(name, session), key: 'a' }, { kv: http.project(name, session), key: 'b' }];
   await Promise.all(handles.map(({ kv, key }, i) => compareWithAwaited(kv, key, i + 1, 200)));
+});
+
+async function* slowly(...chunks) {
+  await sleep(2);
+  yield* chunks;
+}
+
+// The calls that only strictOrder keeps in their places, and those that prepare their keys.
+const STEPPED = [
+  (kv, key, _, n) => kv.set(key, BigInt(n)),
+  (kv, key) => kv.incr(key),
+  (kv, key) => kv.incr(key, 1, 3600000),
+  (kv, key, other) => kv.atomic().sum(key, 1).sum(other, 2).commit().then(({ ok }) => ok),
+  (kv, key, _, n) => kv.setStream(key, slowly(String(n))),
+  (kv, key) => kv.getStream(key).then((stream) => stream && new Response(stream).text()),
+  (kv, key) => kv.update(key, (n) => sleep(2, Number(n) + 3)),
+  (kv, key, _, n) => kv.getOrSet(key, () => sleep(2, n)),
+  (kv, key) => kv.deletePrefix(key),
+  (kv, key, _, n) => (n % 4 === 0 ? kv.clear() : kv.delete(key)),
+];
+// A script cannot add to a BigInt, the update of CALLS cannot either, and the memory kv has no scripts.
+const STRICT_CALLS = [...STEPPED, ...STEPPED, ...CALLS.filter((call) => !/command|update/.test(String(call)))];
+
+async function richHandles(context, strictOrder) {
+  const options = /** @type {const} */ ({ values: 'rich', strictOrder });
+  const handleOf = (store, more) => store.project(projectName(), { create: true, ...options, ...more });
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  serveKv(handleOf(addon, { strictOrder: false }), port1);
+  const sessions = [addon, http].map((store) => handleOf(store, { consistency: 'session' }));
+  return [handleOf(addon), handleOf(http), ...sessions, await connectGuest(port2, options), createMemoryKv(options)];
+}
+
+test('with strictOrder, random calls of several steps have the results of awaited ones', async (context) => {
+  const compare = (kv, i) => compareWithAwaited(kv, 'key', i + 1, 200, createMemoryKv({ values: 'rich' }), STRICT_CALLS);
+  await Promise.all((await richHandles(context, true)).map(compare));
+  await Promise.all((await richHandles(context, false)).map((kv, i) => assert.rejects(compare(kv, i), { code: 'ERR_ASSERTION' })));
+});
+
+test('with strictOrder, a large upload keeps its place', async (context) => {
+  for (const kv of await richHandles(context, true)) {
+    const calls = [kv.clear(), kv.setStream('key', slowly(new Uint8Array(5 << 20))), kv.delete('key'), kv.count()];
+    assert.deepEqual(await Promise.all(calls), [undefined, undefined, true, 0]);
+  }
+});
+
+test('close() submits the calls that wait for an update', async () => {
+  for (const strictOrder of [false, true]) {
+    const name = projectName();
+    const store = await open(PLATFORM);
+    const kv = store.project(name, { create: true, strictOrder });
+    await kv.set('key', 1);
+    const calls = Promise.allSettled([kv.update('key', () => 2), kv.set('key', 3)]);
+    await store.close();
+    assert.notEqual(/** @type {any} */ ((await calls)[1]).reason?.code, 'CLOSED');
+    await until(async () => (await addon.project(name).get('key')) === 3, 'the write');
+  }
 });
 
 test('reads of a large value between its writes see the preceding write', async (context) => {
