@@ -9,7 +9,7 @@ export interface GuestOptions {
   /** Selects how set() encodes values. The default is the `values` option of the host's kv. */
   values?: 'json' | 'rich';
   /**
-   * Makes later calls on a key wait until an earlier stream, update(), getOrSet() or sum of rich values has ended. They
+   * Makes later calls on a key wait until an earlier call of several steps, such as a stream or getOrSet(), has ended. They
    * fail with TIMEOUT if that takes longer than their timeout. The default is false.
    */
   strictOrder?: boolean;

@@ -573,7 +573,7 @@ export interface ProjectOptions {
   /** Selects how set() encodes values. 'rich' preserves types such as Date and Map. Reads accept both encodings. */
   values?: 'json' | 'rich';
   /**
-   * Makes later calls on a key wait until an earlier stream, update(), getOrSet() or sum of rich values has ended. They
+   * Makes later calls on a key wait until an earlier call of several steps, such as a stream or getOrSet(), has ended. They
    * fail with TIMEOUT if that takes longer than their timeout. The default is false.
    */
   strictOrder?: boolean;

@@ -419,6 +419,9 @@ class Kv {
     }
     const limits = optionsOf(options);
     checkLimits(limits);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['BROWSE', prefix], limits, (left) => this.#steps.deletePrefix(prefix, left));
+    }
     const leading = this.#leading();
     const { ask } = this.#streamLink(limits);
     const deletion = new PrefixDeletion((words) => this.#running.asOwnRequest(() => ask(words)), prefix);
@@ -427,6 +430,9 @@ class Kv {
   }
 
   async count(prefix, options) {
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['BROWSE', check.prefix(prefix)], optionsOf(options), (left) => this.#steps.count(prefix, left));
+    }
     return countPrefix(this.#streamLink(optionsOf(options)).ask, check.prefix(prefix));
   }
 

@@ -12,7 +12,7 @@ export interface MemoryKvOptions {
   /** Selects how set() encodes values. The default is 'json'; 'rich' preserves types such as Date and Map. */
   values?: 'json' | 'rich';
   /**
-   * Makes later calls on a key wait until an earlier stream, update(), getOrSet() or sum of rich values has ended. They
+   * Makes later calls on a key wait until an earlier call of several steps, such as a stream or getOrSet(), has ended. They
    * fail with TIMEOUT if that takes longer than their timeout. The default is false.
    */
   strictOrder?: boolean;

@@ -137,9 +137,7 @@ class RunningCalls {
    * @param {string[]} words
    */
   reserve(link, words) {
-    const footprint = footprintOf([words]);
-    this.#notify(footprint);
-    return this.#orderOf(link).reserve(footprint, words.reduce((size, word) => size + word.length, 0));
+    return this.#orderOf(link).reserve(footprintOf([words]), words.reduce((size, word) => size + word.length, 0));
   }
 
   /** @param {object} link */

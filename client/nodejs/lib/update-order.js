@@ -50,6 +50,8 @@ class Place {
   followers = [];
   start = () => {};
   position = 0;
+  /** @type {string | undefined} */
+  prefix; // set if it reserves all keys with a prefix
   isWide = false; // It joins the queues of several keys.
   // Functions that throw, as when an item is sold out, would otherwise take a round trip each. An update that does not
   // write therefore passes its read on to the next one, if that had been called when the read was sent.
@@ -72,6 +74,9 @@ class Place {
 /** @type {(footprint: Footprint) => string[]} */
 const idsOf = ({ uses }) => uses.map(({ key }) => shortKey(textOf(key)));
 
+/** @type {(footprint: Footprint) => string | undefined} */
+const startOf = ({ clears, prefix }) => (clears ? '' : prefix?.slice(0, KEPT));
+
 /**
  * Returns the entries that a request concerns.
  * @template Value
@@ -80,7 +85,7 @@ const idsOf = ({ uses }) => uses.map(({ key }) => shortKey(textOf(key)));
  * @returns {Value[]}
  */
 function select(byId, footprint) {
-  const start = footprint.clears ? '' : footprint.prefix?.slice(0, KEPT);
+  const start = startOf(footprint);
   return start === undefined
     ? idsOf(footprint).flatMap((id) => byId.get(id) ?? [])
     : [...byId].flatMap(([id, value]) => (id.startsWith(start) ? [value] : []));
@@ -101,6 +106,8 @@ class UpdateOrder {
   #waitingSize = 0;
   /** @type {{ holders: Set<Place> } | undefined} */
   #reserved;
+  /** @type {Map<string, Place> | undefined} */
+  #prefixes; // for each prefix, its latest reservation
   #link;
   #onIdle;
 
@@ -127,13 +134,31 @@ class UpdateOrder {
 
   /** @param {string} key */
   delaysKey(key) {
-    return this.#lastClear !== undefined || this.#last.has(shortKey(key));
+    return this.#lastClear !== undefined || this.#prefixes !== undefined || this.#last.has(shortKey(key));
   }
 
   /** @param {Footprint} footprint */
   delays(footprint) {
     const hasKeys = footprint.uses.length > 0 || footprint.clears || footprint.prefix !== undefined;
-    return hasKeys && (this.#lastClear !== undefined || select(this.#last, footprint).length > 0);
+    return hasKeys && (this.#lastClear !== undefined || this.#overlapping(footprint).length > 0);
+  }
+
+  /**
+   * Returns the latest places of the keys and reserved prefixes that a request concerns.
+   * @param {Footprint} footprint
+   */
+  #overlapping(footprint) {
+    const places = select(this.#last, footprint);
+    if (this.#prefixes !== undefined) {
+      const start = startOf(footprint);
+      const ids = idsOf(footprint);
+      this.#prefixes.forEach((place, prefix) => {
+        if (start === undefined ? ids.some((id) => id.startsWith(prefix)) : start.startsWith(prefix) || prefix.startsWith(start)) {
+          places.push(place);
+        }
+      });
+    }
+    return places;
   }
 
   /**
@@ -141,7 +166,7 @@ class UpdateOrder {
    * @param {number} size
    */
   #add(footprint, size) {
-    const predecessors = new Set([...select(this.#last, footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
+    const predecessors = new Set([...this.#overlapping(footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
     const place = new Place(idsOf(footprint), predecessors.size, size);
     place.position = ++this.#lastPosition;
     if (predecessors.size > 0) {
@@ -182,6 +207,9 @@ class UpdateOrder {
     for (const place of leaving) {
       place.ids.forEach((id) => this.#last.get(id) === place && this.#last.delete(id));
       this.#lastClear = this.#lastClear === place ? undefined : this.#lastClear;
+      if (place.prefix !== undefined && this.#prefixes?.get(place.prefix) === place) {
+        this.#prefixes.delete(place.prefix);
+      }
       for (const follower of place.followers.splice(0)) {
         if (--follower.predecessors === 0) {
           if (--this.#waiting === 0) {
@@ -246,6 +274,10 @@ class UpdateOrder {
     const place = this.#add(footprint, size);
     const reserved = (this.#reserved ??= { holders: new Set() });
     reserved.holders.add(place);
+    place.prefix = startOf(footprint);
+    if (place.prefix !== undefined) {
+      (this.#prefixes ??= new Map()).set(place.prefix, place);
+    }
     place.isHolding = true;
     return {
       granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,

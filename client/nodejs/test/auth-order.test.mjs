@@ -87,7 +87,8 @@ const STEPPED = [
   (kv, key) => kv.getStream(key).then((stream) => stream && new Response(stream).text()),
   (kv, key) => kv.update(key, (n) => sleep(2, Number(n) + 3)),
   (kv, key, _, n) => kv.getOrSet(key, () => sleep(2, n)),
-  (kv, key) => kv.deletePrefix(key),
+  (kv, key, _, n) => kv.deletePrefix(n % 4 === 0 ? 'key:' : key),
+  (kv, key, _, n) => kv.count(n % 2 === 0 ? 'key:' : key),
   (kv, key, _, n) => (n % 4 === 0 ? kv.clear() : kv.delete(key)),
 ];
 // A script cannot add to a BigInt, the update of CALLS cannot either, and the memory kv has no scripts.

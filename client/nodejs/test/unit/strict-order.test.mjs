@@ -49,6 +49,15 @@ test('a waiting call that is aborted has no effect, and does not let later calls
   assert.deepEqual([await head, count], [['first'], 1]);
 });
 
+test('a call on a prefix delays only the keys with that prefix', async () => {
+  const kv = createMemoryKv({ strictOrder: true });
+  const abort = new AbortController();
+  const calls = outcomes([kv.update('a:1', never, null, { signal: abort.signal }), kv.deletePrefix('a:'), kv.set('a:2', 1)]);
+  assert.deepEqual(await Promise.all([kv.incr('b:1'), kv.count('b:')]), [1, 1]);
+  abort.abort('aborted');
+  assert.deepEqual([await calls, await kv.get('a:2')], [['aborted', 'done', 'done'], 1]);
+});
+
 test('waiting calls are limited', async () => {
   const kv = createMemoryKv({ strictOrder: true });
   const abort = new AbortController();
