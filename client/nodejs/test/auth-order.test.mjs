@@ -107,7 +107,8 @@ async function richHandles(context, strictOrder) {
 test('with strictOrder, random calls of several steps have the results of awaited ones', async (context) => {
   const compare = (kv, i) => compareWithAwaited(kv, 'key', i + 1, 200, createMemoryKv({ values: 'rich' }), STRICT_CALLS);
   await Promise.all((await richHandles(context, true)).map(compare));
-  await Promise.all((await richHandles(context, false)).map((kv, i) => assert.rejects(compare(kv, i), { code: 'ERR_ASSERTION' })));
+  // Without the option, a result differs, or an incr() is refused because a later call has replaced its BigInt.
+  await Promise.all((await richHandles(context, false)).map((kv, i) => assert.rejects(compare(kv, i), { code: /^(ERR_ASSERTION|REFUSED)$/ })));
 });
 
 test('with strictOrder, a large upload keeps its place', async (context) => {

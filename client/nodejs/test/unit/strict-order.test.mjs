@@ -22,7 +22,7 @@ async function pair() {
 test('a function or source that awaits its own key gets TIMEOUT, and the key stays usable', async () => {
   const kv = createMemoryKv({ strictOrder: true });
   const source = async function* () {
-    yield await kv.getText('c');
+    yield String(await kv.getText('c'));
   };
   const calls = [kv.update('a', () => kv.get('a')), kv.getOrSet('b', () => kv.update('b', () => 1)), kv.setStream('c', source())];
   const refused = Promise.all(calls.map((call) => assert.rejects(call, { code: 'TIMEOUT', outcome: 'not-done', message: /strictOrder/ })));
