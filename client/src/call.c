@@ -22,10 +22,12 @@ static ikv_reply *reply_new_error(int error, const char *text) {
 
 /* --- command classification ------------------------------------------------------------------- */
 
-/* Detects the read-only forms of two write commands: GETEX without options, and PROJECT TOKEN
- * LIST. */
+/* Detects the read-only forms of three commands: GETEX without options, ONCE ORDERED, and PROJECT
+ * TOKEN LIST. */
 static bool is_read_only_form(const char *name, size_t argc, const ikv_bytes *argv) {
     return (strcmp(name, "getex") == 0 && argc == 2) ||
+           (strcmp(name, "once") == 0 && argc == 2 &&
+            slice_equal_nocase(slice_make(argv[1].data, argv[1].size), "ORDERED")) ||
            (strcmp(name, "project|token") == 0 && argc > 2 &&
             slice_equal_nocase(slice_make(argv[2].data, argv[2].size), "LIST"));
 }

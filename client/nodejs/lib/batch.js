@@ -34,6 +34,8 @@ class Batch {
   constructor() {
     this.handle = null;
     this.closed = false;
+    /** @type {boolean | undefined} */
+    this.keepsOrder = undefined; // whether requests on one key keep their order, if that is known
     this.fields = new Float64Array(BATCH_OPERATIONS * FIELDS);
     this.count = 0;
     this.arena = Buffer.allocUnsafeSlow(ARENA_SIZE);

@@ -24,7 +24,8 @@ const nameOf = (word = '') => (typeof word === 'string' ? word.slice(0, NAME_MAX
 function kindOf(words) {
   const first = nameOf(words[0]);
   const name = CONTAINERS.has(first) && words.length > 1 ? `${first}|${nameOf(words[1])}` : first;
-  if ((name === 'getex' && words.length === 2) || (name === 'project|token' && nameOf(words[2]) === 'list')) {
+  if ((words.length === 2 && (name === 'getex' || (name === 'once' && nameOf(words[1]) === 'ordered'))) ||
+      (name === 'project|token' && nameOf(words[2]) === 'list')) {
     return 'read';
   }
   return Object.hasOwn(TABLE, name) ? TABLE[name][1] : 'action';
@@ -57,6 +58,8 @@ const patternOf = (prefix) => `${(typeof prefix === 'string' ? prefix : toText(p
 
 /** @template {AnyWord} [Word=Uint8Array] */
 class CommandLink {
+  /** @type {boolean | undefined} */
+  keepsOrder; // whether requests on one key keep their order, if that is known
   #toWord;
   // These two exist only while a request is written. An array that waited for the next one would survive collections.
   /** @type {Word[] | undefined} */
@@ -230,7 +233,7 @@ class CommandLink {
     if (words.length > ARGUMENTS_MAX) {
       throw errorOf(23);
     }
-    if (words[0].length === 0 || isOfConnection(words[0]) || wouldBlock(words)) {
+    if (words[0].length === 0 || (isOfConnection(words[0]) && kindOf(words) !== 'read') || wouldBlock(words)) {
       throw errorOf(1);
     }
     return words;

@@ -102,6 +102,7 @@ async function connect(given) {
     return require('./fetch.js').connect(options);
   }
   const batch = Object.assign(new Batch(), { timeout: options.timeout ?? DEFAULT_TIMEOUT });
+  batch.keepsOrder = options.exactlyOnce === undefined || options.exactlyOnce ? undefined : false;
   batch.open(seedsOf(options), settingsOf(options));
   return whenAnswered(new Store(batch), options);
 }

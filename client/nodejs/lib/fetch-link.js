@@ -59,6 +59,7 @@ class FetchLink extends CommandLink {
     super();
     const { urls, user, secret, timeout } = settings;
     this.#settings = settings;
+    this.keepsOrder = this.#settings.exactlyOnce ? undefined : false;
     this.#budget = new Budget(settings.maxRequests, settings.maxBytes);
     this.#nodes = new Nodes(urls, settings.fetch, (type, node, reason) => this.tell(type, [0, 0, '', node, reason]));
     this.#cluster = { pipeline: new Pipeline(this.#nodes, { user, secret }, settings) };

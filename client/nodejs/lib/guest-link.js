@@ -189,6 +189,7 @@ class GuestLink extends CommandLink {
     this.timeout = message.timeout;
     this.turns.limit = message.turns === true ? message.limits.maxCalls : 0;
     this.mayHoldCalls = message.deposits === true;
+    this.keepsOrder = this.mayHoldCalls && message.keepsOrder;
     seedIds(message.seed ?? '');
     if (!hasTimers && message.seed === undefined) {
       this.close(new KvError('UNSUPPORTED', 'this sandbox has no timers, and its host cannot provide them; upgrade invoke-kv in the host'));

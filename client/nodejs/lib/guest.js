@@ -6,6 +6,7 @@ const { KvError } = require('./errors.js');
 const { GuestLink, LINEARIZABLE } = require('./guest-link.js');
 const { Kv } = require('./kv.js');
 const { optionsOf } = require('./options.js');
+const { probeOrder } = require('./strict-order.js');
 const { INDEXED, resolves, withSignature } = require('./signatures.js');
 
 const GREETING_MS = 30000;
@@ -22,14 +23,20 @@ async function connectGuest(channel, options) {
   check.flag(strictOrder, 'strictOrder');
   const link = new GuestLink(channel);
   const welcome = await link.greet(timeout);
-  if (strictOrder && !link.mayHoldCalls) {
+  if (strictOrder && link.keepsOrder === false) {
     link.close();
-    throw new KvError('UNSUPPORTED', 'strictOrder needs a host that keeps the order of calls: upgrade the package of the host');
+    throw new KvError('UNSUPPORTED', 'strictOrder needs a host that keeps the order of calls: upgrade its package, and do not set exactlyOnce: false');
   }
   const values = options?.values ?? welcome.values;
   /** @type {any} */
   let leadingKv; // Most invocations never need it.
   const leading = () => (leadingKv ??= new Kv(link, LINEARIZABLE, welcome.project, 0, { values }));
+  if (strictOrder && !link.keepsOrder) {
+    await probeOrder(link, (words) => leading().command(words, { timeout: options?.timeout })).catch((error) => {
+      link.close();
+      throw error;
+    });
+  }
   const isEventual = welcome.eventual === true;
   const kv = new Kv(link, 0, welcome.project, 0, { values, isEventual, strictOrder, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
   // Assigning further properties would make V8 store the object as a hash table, which slows down every call.

@@ -65,10 +65,11 @@ function parseCommand(words, isInTransaction) {
   // Neither form can name another project.
   const isUsage = name === 'PROJECT' && typeof words[1] === 'string' &&
     (words.length === 2 ? /^info$/i.test(words[1]) : words[1] === 'USAGE' && words[2] === '');
+  const isOrderProbe = name === 'ONCE' && words.length === 2 && words[1] === 'ORDERED';
   // XGROUP and XINFO are marked by subcommand.
   const subcommand = CONTAINERS.has(name) && typeof words[1] === 'string' ? words[1].slice(0, NAME_MAX).toUpperCase() : undefined;
   const isAllowed = ALLOWED.has(subcommand === undefined ? name : `${name}|${subcommand}`) && !name.includes('|');
-  if (!isAllowed && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
+  if (!isAllowed && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage || isOrderProbe)) {
     throw new KvError('PERMISSION', `this ${JSON.stringify(name)} command is not allowed in a sandbox`);
   }
   const parsed = words.map((word) => (typeof word === 'string' ? word : fromWire(word, true)));

@@ -231,8 +231,8 @@ class Session {
       throw new TypeError(`the sandbox's first message must be "hello" with protocol version ${VERSION}`);
     }
     this.#isGreeted = true;
-    const { name, timeout, values } = this.#project;
-    const features = { turns: true, deposits: true, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
+    const { name, timeout, values, link: { keepsOrder } } = this.#project;
+    const features = { turns: true, deposits: true, keepsOrder, linearizable: this.#project.isLinearizable, eventual: this.#project.isEventual };
     this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), ...features }));
   }
 

@@ -25,7 +25,7 @@ const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream, singlePiece } = require('./streams.js');
-const { runInStrictOrder } = require('./strict-order.js');
+const { isUnorderedRead, probeOrder, runInStrictOrder, withUnreadSource } = require('./strict-order.js');
 const { update } = require('./update.js');
 const { DATES, rangeWords, toDays } = require('./usage.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
@@ -216,6 +216,7 @@ class Kv {
   #running = new RunningCalls();
   #changes;
   #steps; // With strictOrder, the kv that runs the calls of several steps.
+  #isProbing = false;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false, strictOrder = false } = {}) {
     this.#batch = batch;
@@ -263,7 +264,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined && this.#running.isIdle) {
+      if (options === undefined && this.#running.isIdle && this.#steps === undefined) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -277,7 +278,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined && this.#running.isIdle) {
+      if (options === undefined && this.#running.isIdle && this.#steps === undefined) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -487,8 +488,8 @@ class Kv {
     const setWhole = (bytes) => this.setBytes(key, bytes, ttlMs, given);
     if (this.#steps !== undefined) {
       const whole = singlePiece(check.source(source));
-      const upload = (limits) => this.#steps.setStream(key, source, ttlMs, limits);
-      return whole === undefined ? this.#inStrictOrder(['SET', key], given, upload) : setWhole(whole);
+      const upload = () => this.#inStrictOrder(['SET', key], given, (limits) => this.#steps.setStream(key, source, ttlMs, limits));
+      return whole === undefined ? withUnreadSource(source, upload) : setWhole(whole);
     }
     return setStream(link, key, check.source(source), ttlMs, setWhole, check.signal(given?.signal));
   }
@@ -806,7 +807,12 @@ class Kv {
   // Any command on the project's keys, as docs/commands.md has it. Resolves to what the server says.
   command(words, options) {
     return new Promise((resolve, reject) => {
-      this.#command(commandWords(words), options, resolve, reject, toSame);
+      const texts = commandWords(words);
+      if (this.#steps !== undefined && isUnorderedRead(texts)) {
+        resolve(this.#inStrictOrder(texts, options, (limits) => this.#steps.command(texts, limits)));
+      } else {
+        this.#command(texts, options, resolve, reject, toSame);
+      }
     });
   }
 
@@ -825,8 +831,24 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
+  // strictOrder relies on the order of the transport. Until the cluster has confirmed that it has one, calls wait for its
+  // answer, and share any error.
+  #confirmOrder() {
+    if (this.#steps === undefined || this.#batch.keepsOrder || this.#isProbing) {
+      return;
+    }
+    this.#isProbing = true;
+    const { end } = this.#running.reserve(this.#batch, ['FLUSHDB']);
+    probeOrder(this.#batch, (words) => this.#steps.command(words)).catch((error) => {
+      this.#running.updates?.refuse(error);
+      this.#running = new RunningCalls();
+      this.#isProbing = false;
+    }).finally(end);
+  }
+
   // `words` is a command that uses the same keys as the call.
   #inStrictOrder(words, options, run) {
+    this.#confirmOrder();
     return runInStrictOrder(() => this.#running.reserve(this.#batch, words), options, this.#timeout || this.#batch.timeout, run);
   }
 
@@ -839,6 +861,7 @@ class Kv {
   }
 
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
+    this.#confirmOrder();
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
@@ -885,6 +908,7 @@ class Kv {
   }
 
   #requestPieces(op, n, write, commandsOf, options, resolve, reject, decode, extra = 0) {
+    this.#confirmOrder();
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);

@@ -47,6 +47,7 @@ function failureOf(error) {
 }
 
 class MemoryLink extends CommandLink {
+  keepsOrder = true;
   /** @type {Map<number, Waiting>} */
   #waiting = new Map();
   #lastId = 0;

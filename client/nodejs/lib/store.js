@@ -2,7 +2,7 @@
 'use strict';
 
 const check = require('./check.js');
-const { errorOf } = require('./errors.js');
+const { errorOf, KvError } = require('./errors.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
 const { Projects } = require('./projects.js');
@@ -74,6 +74,9 @@ const defineStore = (Emitter) => class Store extends Emitter {
     }
     const form = check.form(values);
     const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, check.flag(strictOrder, 'strictOrder')]);
+    if (strictOrder && this.#batch.keepsOrder === false) {
+      throw new KvError('UNSUPPORTED', 'strictOrder cannot be combined with exactlyOnce: false');
+    }
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;

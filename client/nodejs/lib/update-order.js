@@ -22,7 +22,7 @@ const WAITING_SIZE_MAX = 256 * 1024 * 1024;
 /** @type {WeakMap<object, Set<UpdateOrder>>} For each link, the orders in which calls may be waiting. */
 const ordersOfLinks = new WeakMap();
 
-/** @typedef {{ granted: Promise<void> | undefined, end: () => void }} Reservation see UpdatePlace */
+/** @typedef {{ granted: Promise<void> | undefined, refusal: () => unknown, end: () => void }} Reservation see UpdatePlace */
 /** @typedef {{ uses: { key: string | Uint8Array }[], clears?: boolean, prefix?: string }} Footprint */
 
 /**
@@ -108,6 +108,8 @@ class UpdateOrder {
   #reserved;
   /** @type {Map<string, Place> | undefined} */
   #prefixes; // for each prefix, its latest reservation
+  /** @type {unknown} */
+  #refusal;
   #link;
   #onIdle;
 
@@ -130,6 +132,14 @@ class UpdateOrder {
         order.#release(key, [...key.holders]);
       }
     }
+  }
+
+  /**
+   * Makes the waiting calls fail instead of starting.
+   * @param {unknown} error
+   */
+  refuse(error) {
+    this.#refusal = error;
   }
 
   /** @param {string} key */
@@ -256,6 +266,10 @@ class UpdateOrder {
     const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
+      if (this.#refusal !== undefined) {
+        fail(this.#refusal);
+        return;
+      }
       stopWaiting();
       try {
         send(timeout > 0 ? Math.max(1, Math.floor(deadline - now())) : 0);
@@ -281,6 +295,7 @@ class UpdateOrder {
     place.isHolding = true;
     return {
       granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
+      refusal: () => this.#refusal,
       end: () => this.#release(reserved, [place]),
     };
   }

@@ -1,5 +1,6 @@
 // The calls of one handle on one key take effect in order, on every transport.
 import assert from 'node:assert/strict';
+import { createReadStream } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
@@ -115,6 +116,35 @@ test('with strictOrder, a large upload keeps its place', async (context) => {
   for (const kv of await richHandles(context, true)) {
     const calls = [kv.clear(), kv.setStream('key', slowly(new Uint8Array(5 << 20))), kv.delete('key'), kv.count()];
     assert.deepEqual(await Promise.all(calls), [undefined, undefined, true, 0]);
+  }
+});
+
+test('with strictOrder, a read that cannot go through the log sees no later write', async () => {
+  for (const store of [addon, http]) {
+    const kv = store.project(projectName(), { create: true, strictOrder: true });
+    const round = () => [kv.command(['XADD', 'key', '*', 'field', LARGE]), kv.command(['XREAD', 'STREAMS', 'key', '0']), kv.delete('key')];
+    for (const calls of times(5, round)) {
+      assert.notEqual((await Promise.all(calls))[1], null);
+    }
+  }
+});
+
+test('with strictOrder, a source that fails while its upload waits rejects the call', async (context) => {
+  for (const kv of await richHandles(context, true)) {
+    const update = kv.update('key', () => sleep(50, 1));
+    await assert.rejects(kv.setStream('key', createReadStream(new URL('missing', import.meta.url))), { code: 'ENOENT' });
+    assert.equal(await update, 1);
+  }
+});
+
+test('strictOrder is refused without exactlyOnce', async (context) => {
+  for (const nodes of [{}, { nodes: urls() }]) {
+    const store = await open({ ...PLATFORM, ...nodes, exactlyOnce: false });
+    assert.throws(() => store.project(projectName(), { strictOrder: true }), { code: 'UNSUPPORTED' });
+    const { port1, port2 } = new MessageChannel();
+    context.after(() => port1.close());
+    serveKv(store.project(projectName()), port1);
+    await assert.rejects(connectGuest(port2, { strictOrder: true }), { code: 'UNSUPPORTED' });
   }
 });
 
