@@ -46,10 +46,10 @@ static void reset_counter(int fd) {
 }
 
 /* Returns false if work is pending, in which case the loop must not block. */
-static bool may_sleep(ikv_client *client) {
+static bool may_sleep(ikv_client *client, bool is_bounded) {
     pthread_mutex_lock(&client->mutex);
     bool idle = list_empty(&client->inbox) && list_empty(&client->pending_watches) &&
-                list_empty(&client->resolved) && (!client->closing || client->stopping);
+                list_empty(&client->resolved) && (!client->closing || is_bounded);
     /* Corked requests stay in the inbox until another event wakes the loop. */
     bool corked = client->corked > 0 && !client->has_blocking_call && !list_empty(&client->inbox);
     if (idle || corked) {
@@ -93,7 +93,7 @@ static void wait_for_events(ikv_client *client, int max_wait_ms) {
     struct epoll_event events[EVENTS_MAX];
     uint64_t before_ms = client->now_ms;
     int timeout_ms = 0;
-    if (may_sleep(client)) {
+    if (may_sleep(client, max_wait_ms >= 0)) {
         timeout_ms = wheel_wait_ms(&client->wheel, clock_now_ms());
     }
     if (max_wait_ms >= 0 && (timeout_ms < 0 || timeout_ms > max_wait_ms)) {
@@ -174,6 +174,23 @@ static void iterate(ikv_client *client, int max_wait_ms) {
 
 /* --- shutdown --------------------------------------------------------------------------------- */
 
+static bool has_held_write(ikv_client *client) {
+    LIST_EACH(struct request, request, &client->active_requests, active_link) {
+        if (request->is_write && request->order.is_held) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A write that waits only for its place in the order would otherwise have been sent by now. */
+static void send_held_writes(ikv_client *client) {
+    uint64_t deadline_ms = client->now_ms + CLOSE_TIMEOUT_MS;
+    while (has_held_write(client) && client->now_ms < deadline_ms) {
+        iterate(client, CLOSE_ROUND_MS);
+    }
+}
+
 static void end_requests(ikv_client *client) {
     do {
         LIST_EACH(struct request, request, &client->active_requests, active_link) {
@@ -210,6 +227,7 @@ static bool is_closing(ikv_client *client) {
 }
 
 static void stop(ikv_client *client) {
+    send_held_writes(client);
     take_inbox(client);
     client->stopping = true;
     watch_end_all(client);
@@ -237,6 +255,7 @@ void *loop_run(void *data) {
         iterate(client, -1);
         loop_lend(client);
     }
+    iterate(client, 0); /* sends the requests that were submitted just before the close */
     stop(client);
     client_end_run(&run);
     return NULL;

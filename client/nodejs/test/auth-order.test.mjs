@@ -148,13 +148,14 @@ test('strictOrder is refused without exactlyOnce', async (context) => {
   }
 });
 
-test('close() submits the calls that wait for an update', async () => {
-  for (const strictOrder of [false, true]) {
+test('close() submits the calls that wait for an earlier call', async () => {
+  const earlierCalls = [(kv) => kv.update('key', () => 2), (kv) => kv.get('key'), (kv) => kv.set('key', 2)];
+  for (const [strictOrder, earlier] of [false, true].flatMap((flag) => earlierCalls.map((call) => /** @type {const} */ ([flag, call])))) {
     const name = projectName();
     const store = await open(PLATFORM);
     const kv = store.project(name, { create: true, strictOrder });
     await kv.set('key', 1);
-    const calls = Promise.allSettled([kv.update('key', () => 2), kv.set('key', 3)]);
+    const calls = Promise.allSettled([earlier(kv), kv.set('key', 3)]);
     await store.close();
     assert.notEqual(/** @type {any} */ ((await calls)[1]).reason?.code, 'CLOSED');
     await until(async () => (await addon.project(name).get('key')) === 3, 'the write');
