@@ -24,7 +24,8 @@ const rich = require('./rich.js');
 const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
-const { getStream, setStream } = require('./streams.js');
+const { getStream, setStream, singlePiece } = require('./streams.js');
+const { isUnorderedRead, probeOrder, runInStrictOrder, withUnreadSource } = require('./strict-order.js');
 const { update } = require('./update.js');
 const { DATES, rangeWords, toDays } = require('./usage.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
@@ -43,6 +44,9 @@ const COMMAND_OF = new Map([
   [Op.CLEAR, 'FLUSHDB'],
   [Op.LIST, 'BROWSE'],
 ]);
+
+// The addon closes a project when its kv is garbage-collected, so the kv for its steps must keep it alive.
+const ownersOfSteps = new WeakMap();
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -211,8 +215,10 @@ class Kv {
   #misses;
   #running = new RunningCalls();
   #changes;
+  #steps; // With strictOrder, the kv that runs the calls of several steps.
+  #isProbing = false;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false, strictOrder = false } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
@@ -221,6 +227,10 @@ class Kv {
     this.#leading = leading ?? (() => this);
     this.#isEventual = isEventual;
     this.#token = token;
+    if (strictOrder) {
+      this.#steps = new Kv(batch, project, name, timeout, { values, leading, token, isEventual });
+      ownersOfSteps.set(this.#steps, this);
+    }
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
@@ -254,7 +264,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined && this.#running.isIdle) {
+      if (options === undefined && this.#running.isIdle && this.#steps === undefined) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -268,7 +278,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined && this.#running.isIdle) {
+      if (options === undefined && this.#running.isIdle && this.#steps === undefined) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -410,6 +420,9 @@ class Kv {
     }
     const limits = optionsOf(options);
     checkLimits(limits);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['BROWSE', prefix], limits, (left) => this.#steps.deletePrefix(prefix, left));
+    }
     const leading = this.#leading();
     const { ask } = this.#streamLink(limits);
     const deletion = new PrefixDeletion((words) => this.#running.asOwnRequest(() => ask(words)), prefix);
@@ -418,6 +431,9 @@ class Kv {
   }
 
   async count(prefix, options) {
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['BROWSE', check.prefix(prefix)], optionsOf(options), (left) => this.#steps.count(prefix, left));
+    }
     return countPrefix(this.#streamLink(optionsOf(options)).ask, check.prefix(prefix));
   }
 
@@ -454,6 +470,9 @@ class Kv {
   async getStream(key, options) {
     const given = optionsOf(options) ?? undefined;
     check.key(key);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['GET', key], given, (limits) => this.#steps.getStream(key, limits));
+    }
     const leading = this.#leading();
     if (leading !== this) {
       await this.has(key, given); // The other handle would not wait for the earlier writes of this one.
@@ -467,6 +486,11 @@ class Kv {
     const given = optionsOf(options, WRITE) ?? undefined;
     const link = this.#streamLink({ timeout: given?.timeout });
     const setWhole = (bytes) => this.setBytes(key, bytes, ttlMs, given);
+    if (this.#steps !== undefined) {
+      const whole = singlePiece(check.source(source));
+      const upload = () => this.#inStrictOrder(['SET', key], given, (limits) => this.#steps.setStream(key, source, ttlMs, limits));
+      return whole === undefined ? withUnreadSource(source, upload) : setWhole(whole);
+    }
     return setStream(link, key, check.source(source), ttlMs, setWhole, check.signal(given?.signal));
   }
 
@@ -498,9 +522,12 @@ class Kv {
       throw new TypeError(`update() needs a function from the old value to the new one, not ${check.describe(change)}`);
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['SET', key], options, (limits) => this.#steps.update(key, change, ttl, limits));
+    }
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const limits = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
-    const place = this.#running.beginUpdate(key);
+    const place = this.#running.beginUpdate(this.#batch, key);
     return update({
       link: this.#batch,
       project: this.name,
@@ -533,6 +560,9 @@ class Kv {
       throw new TypeError(`getOrSet() needs a function that returns the value, not ${check.describe(load)}`);
     }
     const ttlMs = check.ttl(ttl);
+    if (this.#steps !== undefined) {
+      return this.#inStrictOrder(['SET', key], options, (limits) => this.#steps.getOrSet(key, load, ttl, limits));
+    }
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
     const stored = this.getText(key, { timeout, signal });
@@ -562,10 +592,16 @@ class Kv {
 
   // Several keys at once, all or nothing: what it is told, commit() does.
   atomic() {
-    const ask = (words, options) => (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
+    const ask = (words, options) => this.#askForAtomic(words, options);
+    const inStrictOrder = this.#steps && ((words, options, commit) =>
+      this.#inStrictOrder(words, options, (limits) => commit((...step) => this.#steps.#askForAtomic(...step), limits)));
     const timeout = this.#timeout || this.#batch.timeout;
     const { trackCall } = this.#batch;
-    return new Atomic({ ask, encode: this.#encode, decode: toJson, isRich: this.#encode === rich.encode, timeout, trackCall });
+    return new Atomic({ ask, encode: this.#encode, decode: toJson, isRich: this.#encode === rich.encode, timeout, trackCall, inStrictOrder });
+  }
+
+  #askForAtomic(words, options) {
+    return (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
   }
 
   lock(name, options) {
@@ -606,6 +642,9 @@ class Kv {
   }
 
   #incr(key, by, ttl, options) {
+    if (this.#steps !== undefined && this.#encode === rich.encode) {
+      return this.#inStrictOrder(['SET', check.key(key)], options, (limits) => this.#steps.#incr(key, by, ttl, limits));
+    }
     const sum = new Promise((resolve, reject) => {
       check.key(key);
       check.addend(by);
@@ -768,7 +807,12 @@ class Kv {
   // Any command on the project's keys, as docs/commands.md has it. Resolves to what the server says.
   command(words, options) {
     return new Promise((resolve, reject) => {
-      this.#command(commandWords(words), options, resolve, reject, toSame);
+      const texts = commandWords(words);
+      if (this.#steps !== undefined && isUnorderedRead(texts)) {
+        resolve(this.#inStrictOrder(texts, options, (limits) => this.#steps.command(texts, limits)));
+      } else {
+        this.#command(texts, options, resolve, reject, toSame);
+      }
     });
   }
 
@@ -787,6 +831,27 @@ class Kv {
 
   // --- requests ------------------------------------------------------------------------------------
 
+  // strictOrder relies on the order of the transport. Until the cluster has confirmed that it has one, calls wait for its
+  // answer, and share any error.
+  #confirmOrder() {
+    if (this.#steps === undefined || this.#batch.keepsOrder || this.#isProbing) {
+      return;
+    }
+    this.#isProbing = true;
+    const { end } = this.#running.reserve(this.#batch, ['FLUSHDB']);
+    probeOrder(this.#batch, (words) => this.#steps.command(words)).catch((error) => {
+      this.#running.updates?.refuse(error);
+      this.#running = new RunningCalls();
+      this.#isProbing = false;
+    }).finally(end);
+  }
+
+  // `words` is a command that uses the same keys as the call.
+  #inStrictOrder(words, options, run) {
+    this.#confirmOrder();
+    return runInStrictOrder(() => this.#running.reserve(this.#batch, words), options, this.#timeout || this.#batch.timeout, run);
+  }
+
   // Returns the request's footprint if it must wait for an update(). An eventual read has no order to keep.
   #precede(commands) {
     const footprint = this.#running.precede(commands);
@@ -796,6 +861,7 @@ class Kv {
   }
 
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
+    this.#confirmOrder();
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
@@ -810,7 +876,7 @@ class Kv {
 
   #hold(footprint, op, key, value, number, extra, timeout, signal, resolve, reject, decode) {
     const send = (left, abort, fail) => this.#send(op, key, value, number, extra, left, abort, resolve, fail, decode);
-    this.#sendAfterUpdates(footprint, { size: key.length + value.length, timeout, signal }, send, reject);
+    this.#sendAfterUpdates(footprint, { size: key.length + value.length, timeout, signal, strictWaitMs: this.#batch.timeout }, send, reject);
   }
 
   // A guest leaves a copy with its host, so that the call is not lost if the guest ends first.
@@ -842,6 +908,7 @@ class Kv {
   }
 
   #requestPieces(op, n, write, commandsOf, options, resolve, reject, decode, extra = 0) {
+    this.#confirmOrder();
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
@@ -852,7 +919,7 @@ class Kv {
     }
     const { size, replay } = record(write);
     const send = (left, abort, fail) => this.#sendPieces(op, n, replay, left, abort, resolve, fail, decode, extra);
-    this.#sendAfterUpdates(footprint, { size, timeout, signal }, send, reject);
+    this.#sendAfterUpdates(footprint, { size, timeout, signal, strictWaitMs: this.#batch.timeout }, send, reject);
   }
 
   #sendPieces(op, n, write, timeout, signal, resolve, reject, decode, extra) {

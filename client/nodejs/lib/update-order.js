@@ -4,6 +4,8 @@
 // function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
 // A waiting call on several keys can pass the wait on to any key, so while there is one, a call on any key does the same.
 // Released updates stay correct because of their version check, and all other calls keep their order.
+//
+// A kv with strictOrder uses reserve() instead, whose places are released only when their calls end or the link closes.
 'use strict';
 
 const { onAbort } = require('./abort.js');
@@ -11,11 +13,16 @@ const { errorFor } = require('./errors.js');
 const { textOf } = require('./footprint.js');
 const { clearTimeout, now, setTimeout } = require('./runtime.js');
 const { KEPT, shortKey } = require('./short-key.js');
+const { strictTimeout } = require('./strict-order.js');
 const { PATIENCE_MS } = require('./turns.js');
 
 const WAITING_MAX = 100000;
 const WAITING_SIZE_MAX = 256 * 1024 * 1024;
 
+/** @type {WeakMap<object, Set<UpdateOrder>>} For each link, the orders in which calls may be waiting. */
+const ordersOfLinks = new WeakMap();
+
+/** @typedef {{ granted: Promise<void> | undefined, refusal: () => unknown, end: () => void }} Reservation see UpdatePlace */
 /** @typedef {{ uses: { key: string | Uint8Array }[], clears?: boolean, prefix?: string }} Footprint */
 
 /**
@@ -43,6 +50,8 @@ class Place {
   followers = [];
   start = () => {};
   position = 0;
+  /** @type {string | undefined} */
+  prefix; // set if it reserves all keys with a prefix
   isWide = false; // It joins the queues of several keys.
   // Functions that throw, as when an item is sold out, would otherwise take a round trip each. An update that does not
   // write therefore passes its read on to the next one, if that had been called when the read was sent.
@@ -65,6 +74,9 @@ class Place {
 /** @type {(footprint: Footprint) => string[]} */
 const idsOf = ({ uses }) => uses.map(({ key }) => shortKey(textOf(key)));
 
+/** @type {(footprint: Footprint) => string | undefined} */
+const startOf = ({ clears, prefix }) => (clears ? '' : prefix?.slice(0, KEPT));
+
 /**
  * Returns the entries that a request concerns.
  * @template Value
@@ -73,7 +85,7 @@ const idsOf = ({ uses }) => uses.map(({ key }) => shortKey(textOf(key)));
  * @returns {Value[]}
  */
 function select(byId, footprint) {
-  const start = footprint.clears ? '' : footprint.prefix?.slice(0, KEPT);
+  const start = startOf(footprint);
   return start === undefined
     ? idsOf(footprint).flatMap((id) => byId.get(id) ?? [])
     : [...byId].flatMap(([id, value]) => (id.startsWith(start) ? [value] : []));
@@ -92,22 +104,71 @@ class UpdateOrder {
   #lastPosition = 0;
   #waiting = 0;
   #waitingSize = 0;
+  /** @type {{ holders: Set<Place> } | undefined} */
+  #reserved;
+  /** @type {Map<string, Place> | undefined} */
+  #prefixes; // for each prefix, its latest reservation
+  /** @type {unknown} */
+  #refusal;
+  #link;
   #onIdle;
 
-  /** @param {() => void} onIdle */
-  constructor(onIdle) {
+  /**
+   * @param {object} link
+   * @param {() => void} onIdle
+   */
+  constructor(link, onIdle) {
+    this.#link = link;
     this.#onIdle = onIdle;
+  }
+
+  /**
+   * Starts the waiting calls of a link that is closing. The calls ahead of them can send nothing more, so the order holds.
+   * @param {object} link
+   */
+  static releaseAll(link) {
+    for (const order of ordersOfLinks.get(link) ?? []) {
+      for (const key of order.#reserved ? [order.#reserved] : [...order.#keys.values()]) {
+        order.#release(key, [...key.holders]);
+      }
+    }
+  }
+
+  /**
+   * Makes the waiting calls fail instead of starting.
+   * @param {unknown} error
+   */
+  refuse(error) {
+    this.#refusal = error;
   }
 
   /** @param {string} key */
   delaysKey(key) {
-    return this.#lastClear !== undefined || this.#last.has(shortKey(key));
+    return this.#lastClear !== undefined || this.#prefixes !== undefined || this.#last.has(shortKey(key));
   }
 
   /** @param {Footprint} footprint */
   delays(footprint) {
     const hasKeys = footprint.uses.length > 0 || footprint.clears || footprint.prefix !== undefined;
-    return hasKeys && (this.#lastClear !== undefined || select(this.#last, footprint).length > 0);
+    return hasKeys && (this.#lastClear !== undefined || this.#overlapping(footprint).length > 0);
+  }
+
+  /**
+   * Returns the latest places of the keys and reserved prefixes that a request concerns.
+   * @param {Footprint} footprint
+   */
+  #overlapping(footprint) {
+    const places = select(this.#last, footprint);
+    if (this.#prefixes !== undefined) {
+      const start = startOf(footprint);
+      const ids = idsOf(footprint);
+      this.#prefixes.forEach((place, prefix) => {
+        if (start === undefined ? ids.some((id) => id.startsWith(prefix)) : start.startsWith(prefix) || prefix.startsWith(start)) {
+          places.push(place);
+        }
+      });
+    }
+    return places;
   }
 
   /**
@@ -115,14 +176,16 @@ class UpdateOrder {
    * @param {number} size
    */
   #add(footprint, size) {
-    const predecessors = new Set([...select(this.#last, footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
+    const predecessors = new Set([...this.#overlapping(footprint), ...(this.#lastClear ? [this.#lastClear] : [])]);
     const place = new Place(idsOf(footprint), predecessors.size, size);
     place.position = ++this.#lastPosition;
     if (predecessors.size > 0) {
       if (this.#waiting >= WAITING_MAX || this.#waitingSize + size > WAITING_SIZE_MAX) {
-        throw errorFor('BUSY', 'too many calls are waiting for an update() that is still running; await it first');
+        throw errorFor('BUSY', 'too many calls are waiting for an update() or another call that is still running; await it first');
       }
-      this.#waiting++;
+      if (this.#waiting++ === 0) {
+        ordersOfLinks.set(this.#link, (ordersOfLinks.get(this.#link) ?? new Set()).add(this));
+      }
       this.#waitingSize += size;
       predecessors.forEach((other) => other.followers.push(place));
       for (const key of this.#wideWaiting > 0 ? this.#pending : select(this.#keys, footprint)) {
@@ -144,7 +207,7 @@ class UpdateOrder {
   }
 
   /**
-   * @param {UpdatedKey} key
+   * @param {{ holders: Set<Place> }} key
    * @param {Place[]} updates
    */
   #release(key, updates) {
@@ -154,9 +217,14 @@ class UpdateOrder {
     for (const place of leaving) {
       place.ids.forEach((id) => this.#last.get(id) === place && this.#last.delete(id));
       this.#lastClear = this.#lastClear === place ? undefined : this.#lastClear;
+      if (place.prefix !== undefined && this.#prefixes?.get(place.prefix) === place) {
+        this.#prefixes.delete(place.prefix);
+      }
       for (const follower of place.followers.splice(0)) {
         if (--follower.predecessors === 0) {
-          this.#waiting--;
+          if (--this.#waiting === 0) {
+            ordersOfLinks.get(this.#link)?.delete(this);
+          }
           this.#wideWaiting -= Number(follower.isWide);
           this.#waitingSize -= follower.size;
           follower.read = follower.isHolding && follower.position <= (place.read?.lastPosition ?? 0) ? place.read : undefined;
@@ -167,19 +235,21 @@ class UpdateOrder {
         }
       }
     }
-    if (this.#keys.size === 0) {
+    if (this.#keys.size === 0 && !this.#reserved?.holders.size) {
       this.#onIdle();
     }
   }
 
   /**
    * Sends a request after the updates that delay it. They have deadlines, so a default timeout can start afterwards.
+   * Reservations have none, so `strictWaitMs` limits the wait for them.
    * @param {Footprint} footprint
-   * @param {{ size: number, timeout: number, signal: AbortSignal | undefined }} request a timeout of 0 means the default
+   * @param {{ size: number, timeout: number, signal: AbortSignal | undefined, strictWaitMs: number }} request
+   *   a timeout of 0 means the default
    * @param {(timeout: number) => void} send
    * @param {(error: unknown) => void} reject
    */
-  hold(footprint, { size, timeout, signal }, send, reject) {
+  hold(footprint, { size, timeout, signal, strictWaitMs }, send, reject) {
     const place = this.#add(footprint, size);
     const deadline = now() + timeout;
     const stopWaiting = () => {
@@ -191,15 +261,42 @@ class UpdateOrder {
       stopWaiting();
       reject(error);
     };
-    const timer = timeout > 0 ? setTimeout(() => fail(errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline')), timeout) : undefined;
+    const expire = () => fail(this.#reserved ? strictTimeout() : errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline'));
+    const waitMs = timeout || (this.#reserved ? strictWaitMs : 0);
+    const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
+      if (this.#refusal !== undefined) {
+        fail(this.#refusal);
+        return;
+      }
       stopWaiting();
       try {
         send(timeout > 0 ? Math.max(1, Math.floor(deadline - now())) : 0);
       } catch (error) {
         reject(error);
       }
+    };
+  }
+
+  /**
+   * @param {Footprint} footprint
+   * @param {number} size
+   * @returns {Reservation}
+   */
+  reserve(footprint, size) {
+    const place = this.#add(footprint, size);
+    const reserved = (this.#reserved ??= { holders: new Set() });
+    reserved.holders.add(place);
+    place.prefix = startOf(footprint);
+    if (place.prefix !== undefined) {
+      (this.#prefixes ??= new Map()).set(place.prefix, place);
+    }
+    place.isHolding = true;
+    return {
+      granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
+      refusal: () => this.#refusal,
+      end: () => this.#release(reserved, [place]),
     };
   }
 
