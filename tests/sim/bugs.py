@@ -625,6 +625,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "the leader purges keys without waiting for a quorum to apply its steps",
         "scenario/a_costly_purge", "node/replica/shard_expiry.c",
         "return 2 * n_current <= n_voters;", "return n_current > n_voters;"),
+    "postponed-read-stays-counted": (
+        "a project's queue counts a read as in flight after the shard has postponed it",
+        "scenario/postponed_before_its_writes", "node/router/schedule/project_queue.c",
+        " && !list_empty(&op->link)", ""),
     "read-overtakes-postponed": (
         "a pipelined read runs although the writes before it were postponed",
         "scenario/postponed_writes", "node/router/router_lead.c",

@@ -70,7 +70,8 @@ struct project_queue *project_queue_join(struct project_queues *all, struct op *
         list_init(&queue->turn_link);
         hash_table_insert(&all->by_project, &queue->node, key_of(op));
     }
-    if (op->routing.queue == NULL && read_load_includes(op)) {
+    /* An answered read has left the window and its list, although it still has its old state. */
+    if (op->routing.queue == NULL && read_load_includes(op) && !list_empty(&op->link)) {
         read_load_add(&queue->reads, op);
     }
     queue->n_members += op->routing.queue == NULL;

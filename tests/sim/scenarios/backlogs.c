@@ -114,6 +114,32 @@ SCENARIO_SEEDS(postponed_writes_of_a_paused_reader_keep_their_order_in_a_failove
     }
 }
 
+static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_REPLY;
+}
+
+/* The gateway learns of the pause from a read, which has left the window but is in no queue yet. */
+SCENARIO(a_read_is_postponed_before_its_writes) {
+    struct node *gateway = other_node(leader_with_large_value()->id, 0);
+    const struct route *route = &gateway->server->router->routes[0];
+    struct conn *conn = conn_open(gateway->id);
+    hold_entries(gateway, true);
+    lose_messages(is_reply);
+    for (unsigned i = 0; i < COPIES; i++) {
+        conn_send(conn, "COPY large copy%u REPLACE", i % 8);
+        conn_send(conn, "INCR n");
+    }
+    run_for_ms(200);
+    lose_messages(NULL);
+    conn_send(conn, "GET n");
+    UNTIL(route->queues.by_project.count > 0);
+    EXPECT(route->window.ops == 2 * COPIES && route->window.reads.ops == 0);
+    hold_entries(gateway, false);
+    expect_applied_once_in_order(conn);
+}
+
 SCENARIO(postponed_writes_of_a_dead_gateway_do_not_block_its_next_run) {
     struct node *gateway = other_node(leader_with_large_value()->id, 0);
     (void)send_copies(gateway);
@@ -121,4 +147,49 @@ SCENARIO(postponed_writes_of_a_dead_gateway_do_not_block_its_next_run) {
     verify_and_start(gateway);
     settle_cluster();
     EXPECT_OF("OK", conn_open(gateway->id), "SET k v");
+}
+
+/* Reads wait for the window in both queues of a project, behind and between postponed writes. */
+SCENARIO_SEEDS(reads_that_wait_for_the_window_survive_faults, 8) {
+    enum { READS = 12 };
+    struct node *leader = leader_with_large_value();
+    struct node *gateway = other_node(leader->id, 0);
+    const struct route *route = &gateway->server->router->routes[0];
+    struct conn *plain = conn_open(gateway->id), *ordered = conn_open(gateway->id);
+    struct conn *neighbor = conn_open(gateway->id);
+    EXPECT_OF("OK", neighbor, "AUTH neighbor any");
+    EXPECT_OF("", plain, "GET large");
+    EXPECT_OF("OK", neighbor, "SET key value");
+    net_path(leader->id, gateway->id)->propagation_ns = 20 * SIM_MS;
+    conn_send(ordered, "INCR before");
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(plain, "GET large");
+        conn_send(ordered, "GET large");
+    }
+    conn_send(ordered, "GET before");
+    conn_send(ordered, "INCR before");
+    UNTIL(waited_ms(gateway, WAIT_WINDOW) > 0);
+    struct conn *writer = scenario_seed() > 4 ? send_copies(gateway) : NULL;
+    if (scenario_seed() % 4 == 0) {
+        node_kill(leader, true);
+    } else if (scenario_seed() % 4 == 1) {
+        while (net_reset_some(leader->id, gateway->id)) {
+        }
+    } else if (scenario_seed() % 4 == 2) {
+        lose_messages(is_reply);
+        run_for_ms(100);
+        lose_messages(NULL);
+    }
+    EXPECT_OF("value", neighbor, "GET key");
+    EXPECT_NEXT("1", ordered);
+    for (unsigned i = 0; i < READS; i++) {
+        EXPECT_NEXT("", plain); /* The value consists of null bytes. */
+        EXPECT_NEXT("", ordered);
+    }
+    EXPECT_NEXT("1", ordered);
+    EXPECT_NEXT("2", ordered);
+    if (writer != NULL) {
+        expect_applied_once_in_order(writer);
+    }
+    UNTIL(route->window.reads.ops == 0 && route->queues.by_project.count == 0);
 }
