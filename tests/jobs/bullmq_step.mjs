@@ -24,7 +24,7 @@ const steps = {
     let left = Number(count);
     const worker = new Worker('jobs', async () => {}, { connection, concurrency: 5, stalledInterval: 100 });
     worker.on('error', (error) => console.error(error.message));
-    await new Promise((resolve) => worker.on('completed', () => --left === 0 && resolve()));
+    await new Promise((resolve) => worker.on('completed', () => --left === 0 && resolve(undefined)));
   },
 };
 

@@ -38,6 +38,7 @@ class CallOrderTest(ClusterTest):
             pass  # The stores open their sessions.
 
     def toggle(self, answer: str) -> None:
+        assert self.program.stdout is not None
         print(file=self.program.stdin, flush=True)
         self.assertEqual(self.program.stdout.readline().strip(), answer)
 
