@@ -4,10 +4,10 @@ import argparse
 import json
 import os
 import secrets
-import shutil
 import subprocess
 from pathlib import Path
 
+from harness import walls
 from harness.hosts import Cluster, Node
 from harness.resp import info_of
 
@@ -39,8 +39,8 @@ def secure(cluster: Cluster) -> None:
     hosts = [cluster.network.host(n) for n in range(1, len(cluster.nodes) + 2)]  # one may join
     command = [str(ROOT / "scripts/make-certs"), str(folder), "chaos", "1", *hosts]
     # A node refuses to start before its certificate is valid, and its clock may go back by a day.
-    backdate = ["faketime", "-f", "-2d"] if shutil.which("faketime") else []
-    subprocess.run([*backdate, *command], check=True, capture_output=True)
+    backdate = walls.backdated(2) if walls.library() else []
+    subprocess.run([*backdate, *command], check=True)
     cluster.credentials = ("admin", secrets.token_hex(16))
     (folder / "admin").touch(0o600)
     (folder / "admin").write_text(cluster.credentials[1])

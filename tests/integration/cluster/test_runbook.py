@@ -4,11 +4,12 @@ A test is named after its section, and fails unless it runs all of the section's
 
 import os
 import re
+import shlex
 import shutil
 import unittest
 from pathlib import Path
 
-from harness import runbook
+from harness import runbook, walls
 from harness.case import big, quick
 from harness.cli import NO, REFUSED
 from harness.cluster import Options
@@ -365,7 +366,8 @@ class Procedures:
         shutil.copy(Path(certs, "ca.pem"), installed)
         self.begin(cluster)
         os.symlink(certs, Path(cluster[1].directory, "certs"))
-        expire = 'rm certs/ca.pem; CA_DAYS=1 faketime -f -2d scripts/make-certs certs prod ""'
+        backdate = shlex.join(walls.backdated(2))
+        expire = f'rm certs/ca.pem; CA_DAYS=1 {backdate} scripts/make-certs certs prod ""'
         self.execute(1, f"{expire}; cp certs/ca.pem certs/installed.pem")
         self.execute(2, "systemctl restart invoke-kv")
         self.assertNotEqual(cluster[2].wait_exit(), 0)

@@ -34,6 +34,16 @@ def environment(path):
     }
 
 
+def backdated(days):
+    """Returns the words that make the command after them run with a clock that many days behind.
+
+    The faketime program is unusable here. It names a semaphore after its process ID, and fails if
+    a killed node with the same ID has left that semaphore behind. The library tolerates this.
+    """
+    assert library(), "libfaketime is not there: run scripts/install-deps (package faketime)"
+    return ["env", f"LD_PRELOAD={library()}", f"FAKETIME=-{days}d"]
+
+
 class Walls:
     """Puts the nodes of a cluster that is not running under wall clocks of their own."""
 
