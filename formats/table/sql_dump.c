@@ -26,9 +26,10 @@ static bool parse_any(struct sql_text *text, const char *const *words, size_t co
 
 /* --- tables ----------------------------------------------------------------------------------- */
 
-/* DATABASE.TABLE, or a TABLE in the current database. */
+/* A table with everything that the dump says about its place. */
 struct table_name {
-    struct buffer database;
+    struct buffer database; /* DATABASE, SCHEMA or DATABASE.SCHEMA */
+    size_t last_part;       /* the offset of the last of these parts */
     struct buffer table;
 };
 
@@ -40,33 +41,41 @@ static void name_free(struct table_name *name) {
 static enum row_status parse_table(struct sql_text *text, struct table_name *name) {
     buffer_append_slice(&name->database, buffer_slice(&text->dialect->database));
     enum row_status status = sql_parse_name(text, &name->table);
-    while (status == ROW_OK && sql_accept_char(text, '.')) {
-        buffer_assign(&name->database, buffer_slice(&name->table));
+    for (bool is_first = true; status == ROW_OK && sql_accept_char(text, '.'); is_first = false) {
+        if (is_first && !text->dialect->has_schemas) { /* The qualifier overrides USE. */
+            name->database.size = 0;
+        } else {
+            buffer_put_u8(&name->database, '.');
+        }
+        name->last_part = name->database.size;
+        buffer_append_slice(&name->database, buffer_slice(&name->table));
         name->table.size = 0;
         status = sql_parse_name(text, &name->table);
     }
     return status;
 }
 
-/* Whether it is the table that is wanted, by its name or by DATABASE.NAME. */
+/* Whether `wanted` is the table's name after its database's name from `offset` on. */
+static bool has_qualified_name(const struct table_name *name, size_t offset, const char *wanted) {
+    size_t size = name->database.size - offset;
+    return size > 0 && strlen(wanted) > size + 1 && wanted[size] == '.' &&
+           memcmp(wanted, name->database.data + offset, size) == 0 &&
+           slice_equal_nocase(buffer_slice(&name->table), wanted + size + 1);
+}
+
 static bool is_wanted(const struct sql_dump *dump, const struct table_name *name) {
-    struct slice wanted = slice_of(dump->table);
-    size_t size = name->database.size;
-    if (slice_equal_nocase(buffer_slice(&name->table), dump->table)) {
-        return true;
-    }
-    return size > 0 && wanted.size > size + 1 && wanted.data[size] == '.' &&
-           memcmp(wanted.data, name->database.data, size) == 0 &&
-           slice_equal_nocase(buffer_slice(&name->table), dump->table + size + 1);
+    return slice_equal_nocase(buffer_slice(&name->table), dump->table) ||
+           has_qualified_name(name, name->last_part, dump->table) ||
+           has_qualified_name(name, 0, dump->table);
 }
 
 /* Tables with the same name in different databases must not be merged. */
 static enum row_status record_table_database(struct parser *parser, const struct table_name *name) {
     struct sql_dump *dump = parser->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
-        return sql_fail(
-            &parser->text,
-            "several databases in the dump have a table of this name; use --table DATABASE.TABLE");
+        return sql_fail(&parser->text,
+                        "several databases in the dump have a table of this name; use --table "
+                        "DATABASE.TABLE or SCHEMA.TABLE, or DATABASE.SCHEMA.TABLE for pg_dumpall");
     }
     if (!dump->found) {
         buffer_append_slice(&dump->database, buffer_slice(&name->database));
@@ -300,6 +309,7 @@ static enum row_status read_use(struct parser *parser) {
     if (status == ROW_OK) {
         struct buffer *database = &parser->dump->dialect.database;
         buffer_assign(database, buffer_slice(&name));
+        parser->dump->dialect.has_schemas = false;
         status = sql_skip_simple(&parser->text);
     }
     buffer_free(&name);

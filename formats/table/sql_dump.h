@@ -8,7 +8,7 @@
 
 enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE };
 
-/* Starts as {.table = name}, which may be DATABASE.NAME. */
+/* Starts as {.table = name}, which may be DATABASE.NAME, SCHEMA.NAME or DATABASE.SCHEMA.NAME. */
 struct sql_dump {
     const char *table;
     struct sql_dialect dialect;

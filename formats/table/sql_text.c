@@ -4,6 +4,7 @@
 
 #include "base/json.h"
 #include "base/limits.h"
+#include "base/settings_text.h"
 
 enum row_status sql_fail(struct sql_text *text, const char *reason) {
     text->reason = reason;
@@ -89,13 +90,26 @@ static void detect_from_command(struct sql_dialect *dialect, struct slice comman
     sql_detect_dialect(dialect, command);
 }
 
-/* \connect NAME */
+/* Removes `start` and `end` from the text if it has both. */
+static bool unwrap(struct slice *text, const char *start, const char *end) {
+    size_t n_start = strlen(start), n_end = strlen(end);
+    if (text->size < n_start + n_end || !slice_has_prefix(*text, start) ||
+        memcmp(text->data + text->size - n_end, end, n_end) != 0) {
+        return false;
+    }
+    *text = slice_make(text->data + n_start, text->size - n_start - n_end);
+    return true;
+}
+
+/* Reads \connect NAME. pg_dump writes a connection string for a name with special characters. */
 static void detect_from_psql(struct sql_dialect *dialect, struct slice line) {
-    static const char connect[] = "\\connect ";
-    size_t size = sizeof connect - 1;
-    if (line.size > size && memcmp(line.data, connect, size) == 0) {
-        dialect->database.size = 0;
-        buffer_append(&dialect->database, line.data + size, line.size - size);
+    struct slice name = settings_text_trim(line);
+    if (unwrap(&name, "\\connect ", "")) {
+        if (!unwrap(&name, "-reuse-previous=on \"dbname='", "'\"")) {
+            (void)unwrap(&name, "\"", "\"");
+        }
+        buffer_assign(&dialect->database, name);
+        dialect->has_schemas = true;
     }
 }
 

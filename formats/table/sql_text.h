@@ -20,6 +20,7 @@ struct sql_dialect {
     bool has_backticks;     /* around names, as MySQL has them */
     bool defaults_to_plain; /* treat an ambiguous string as plain instead of rejecting it */
     struct buffer database; /* from the latest USE or \connect */
+    bool has_schemas;       /* it is from \connect, so a table's qualifier is a schema within it */
     struct sql_markers markers;
 };
 

@@ -88,6 +88,29 @@ FILES = {
                                 "02757365723a3700")),
 }  # fmt: skip
 
+# How dump tools say where a table is. Each has a template for a table with one row, two places,
+# and a template for the option that selects a place.
+COPY = "COPY {schema}.keyv (key, value) FROM stdin;\n{key}\t1\n\\.\n"
+QUALIFIED = "INSERT INTO {schema}.keyv VALUES ('{key}', '1');\n"
+PLAIN = "INSERT INTO keyv VALUES ('{key}', '1');\n"
+DATABASES = (("prod", "public"), ("staging", "public"))
+SCHEMAS = (("prod", "public"), ("prod", "prod"))
+PLACES = {
+    "mysqldump --databases": ("USE `{database}`;\n" + PLAIN, DATABASES, "{database}"),
+    "qualified names": ("USE prod;\n" + QUALIFIED, SCHEMAS, "{schema}"),
+    "three-part names": (QUALIFIED.replace("{schema}", "{database}.{schema}"), DATABASES,
+                         "{database}.{schema}"),
+    "pg_dump": (COPY, SCHEMAS, "{schema}"),
+    "pg_dump --create": ("\\connect {database}\n" + COPY, SCHEMAS, "{schema}"),
+    "pg_dumpall": ("\\connect {database}\n\n" + COPY, DATABASES, "{database}.{schema}"),
+    "pg_dumpall --inserts": ('\\connect "{database}"\r\n' + QUALIFIED, DATABASES,
+                             "{database}.{schema}"),
+    "pg_dumpall with special names": (
+        "\\connect -reuse-previous=on \"dbname='{database}'\"\n" + COPY,
+        (("my app", "public"), ("my-app", "public")), "{database}.{schema}"),
+    "pg_dumpall before 10.3": ("\\connect {database}\n" + PLAIN, DATABASES, "{database}"),
+}  # fmt: skip
+
 # For each kind of Redis source: what it covers, and whether it can be known to be complete.
 SERVERS = {
     "server": ("Redis", True),
@@ -167,6 +190,22 @@ class FileTest(SourceTest):
                 result = self.run_cli(*words, stdin=cut.encode(), expect=LOCAL if file.tail else OK)
                 self.assertRegex(result.err, "truncated|ends within")
                 self.assertEqual(len(self.keys()), 3 if file.tail else 2)
+
+    def test_tables_of_the_same_name_are_never_merged(self):
+        for name, (table, places, option) in PLACES.items():
+            with self.subTest(name):
+                fields = [{"database": database, "schema": schema, "key": f"k{i}"}
+                          for i, (database, schema) in enumerate(places)]  # fmt: skip
+                first, second = (table.format(**place).encode() for place in fields)
+                words = ("import", "--format", "sql", *REPLACE)
+                self.run_cli(*words, stdin=first + first)
+                err = self.run_cli(*words, stdin=first + second, expect=LOCAL).err
+                self.assertIn("have a table of this name", err)
+                self.assertEqual(self.values(), {"k0": b"1"})
+                for place in reversed(fields):
+                    selected = option.format(**place) + ".keyv"
+                    self.run_cli(*words, "--table", selected, stdin=first + second)
+                    self.assertEqual(self.values(), {place["key"]: b"1"})
 
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
