@@ -780,6 +780,7 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
             positions[COLUMN_TTL] != ROW_CELLS_MAX || positions[COLUMN_ENCODING] != ROW_CELLS_MAX;
         entry->namespace_size = row_cell(&entries->table.row, positions[COLUMN_NAMESPACE]).size;
         entry->key_form = entries->table.key_form;
+        entry->is_form_uncertain = entries->table.is_form_uncertain;
         entry->expires_ms = entries->table.expires_ms;
         entries->n_non_json_values += entries->table.had_non_json_value;
         return finish_entry(entries, entry, found, error);

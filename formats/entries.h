@@ -67,12 +67,13 @@ struct entry {
     struct slice value; /* or the encoded elements of a collection */
     struct chunk chunk;
     unsigned database;
-    uint32_t key_form;     /* see formats/key_form.h */
-    int64_t ttl_ms;        /* 0: none */
-    int64_t expires_ms;    /* alternative to ttl_ms: a Unix time, or 0 if not given */
-    bool has_expiry_field; /* the format records expiry itself, even if this entry has none */
-    size_t namespace_size; /* of the key's prefix from a namespace column; 0 without one */
-    uint64_t line;         /* where the entry starts in the file */
+    uint32_t key_form;      /* see formats/key_form.h */
+    bool is_form_uncertain; /* it covers columns that may not belong to the source's key */
+    int64_t ttl_ms;         /* 0: none */
+    int64_t expires_ms;     /* alternative to ttl_ms: a Unix time, or 0 if not given */
+    bool has_expiry_field;  /* the format records expiry itself, even if this entry has none */
+    size_t namespace_size;  /* of the key's prefix from a namespace column; 0 without one */
+    uint64_t line;          /* where the entry starts in the file */
 };
 
 /* Converts expires_ms to a TTL. Returns false if the entry has expired. */

@@ -119,6 +119,7 @@ void columns_use_default_order(struct columns *columns, size_t width) {
     columns->positions[COLUMN_KEY] = 0;
     columns->positions[COLUMN_VALUE] = 1;
     columns->ignored_namespace = ROW_CELLS_MAX;
+    columns->skipped = 0;
     columns->width = width;
 }
 
@@ -201,6 +202,7 @@ static bool find_ttl(struct columns *columns, const struct row *row,
 bool columns_parse_header(struct columns *columns, const struct row *row,
                           char reason[COLUMNS_ERROR_SIZE]) {
     columns->ttl.size = 0;
+    columns->skipped = 0;
     find_positions(columns, row);
     detect_keyv(columns, row);
     detect_deno(columns, row);
@@ -222,6 +224,7 @@ bool columns_parse_header(struct columns *columns, const struct row *row,
         struct slice name = settings_text_trim(row_cell(row, i));
         if (!is_known(columns, i) && name.size > 0) {
             key_set_add(&columns->others, name);
+            columns->skipped |= UINT32_C(1) << i;
         }
     }
     return true;

@@ -119,6 +119,17 @@ static uint32_t form_of_key(const struct table *table) {
                : KEY_FORM_VERBATIM;
 }
 
+/* Any other skipped column may be part of the source's key, such as the ID of a tenant. */
+static uint32_t form_of_skipped_cells(const struct table *table) {
+    uint32_t form = KEY_FORM_VERBATIM;
+    for (size_t i = 0; i < table->columns.width; i++) {
+        if ((table->columns.skipped >> i & 1) != 0) {
+            form = key_form_add(form, hash_bytes(row_cell(&table->row, i)));
+        }
+    }
+    return form;
+}
+
 /* Newer Keyv tables store the namespace in its own column. Their `expires` column duplicates the
  * expiry time in the value. */
 static enum error_code parse_keyv(struct table *table, const struct window *window,
@@ -159,6 +170,7 @@ static enum error_code parse_deno(struct table *table, const struct window *wind
     deno.out = &table->value;
     ok = ok && deno_value_of_row(&deno, *value, encoding);
     table->key_form = deno.key_form;
+    table->is_form_uncertain = false;
     table->had_non_json_value = deno.had_non_json_type;
     *key = buffer_slice(&table->key);
     *value = buffer_slice(&table->value);
@@ -200,6 +212,8 @@ static enum error_code parse_row(struct table *table, const struct window *windo
         *value = csv_unescape(*value);
     }
     table->key_form = form_of_key(table);
+    table->is_form_uncertain = table->key_form == KEY_FORM_VERBATIM && table->columns.skipped != 0;
+    table->key_form = table->is_form_uncertain ? form_of_skipped_cells(table) : table->key_form;
     enum error_code code = parse_keyv(table, window, key, *value, error);
     return code == ERROR_NONE ? parse_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
 }

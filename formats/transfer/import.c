@@ -145,6 +145,10 @@ static int check_conflict(struct importer *importer, const struct entry *entry,
     if (origins_add(&importer->origins, scope, entry->key, entry->key_form)) {
         return 0;
     }
+    if (entry->is_form_uncertain) { /* The row may be a later version of the same key. */
+        importer->rival_line = importer->rival_line != 0 ? importer->rival_line : entry->line;
+        return 0;
+    }
     *target = NULL;
     snprintf(message, sizeof message,
              "conflict: this key and a different, earlier key both become %s; remove or rename one "
@@ -328,7 +332,7 @@ void importer_put_doubts(const struct importer *importer, struct buffer *out) {
     if (importer_missing_marker(importer) != NULL) {
         json_put_bool(out, "may_be_truncated", true);
     }
-    if (importer->origins.may_miss_conflicts) {
+    if (importer->origins.may_miss_conflicts || importer->rival_line != 0) {
         json_put_bool(out, "may_have_conflicts", true);
     }
 }

@@ -122,6 +122,7 @@ struct importer {
     uint64_t n_expired;         /* entries skipped because they had expired */
     uint64_t n_other_namespace; /* entries skipped because they belong to another Keyv namespace */
     uint64_t n_admitted;
+    uint64_t rival_line;     /* the first row that repeats a key with other skipped cells, or 0 */
     struct import_row *rows; /* the queue */
     size_t n_rows;
     size_t capacity;

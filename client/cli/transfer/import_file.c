@@ -466,6 +466,12 @@ static void print_doubts(const struct import_file *file) {
         cli_note(file->cli, "warning: %s ends without \"%s\", so it may be truncated", file->name,
                  marker);
     }
+    if (file->importer.rival_line != 0) {
+        cli_note(file->cli,
+                 "warning: line %" PRIu64 " repeats an earlier key, but differs in a skipped "
+                 "column, so it may be a conflict; only the last value of each key is kept",
+                 file->importer.rival_line);
+    }
     if (origins->may_miss_conflicts) {
         cli_note(file->cli,
                  "warning: not all keys were checked for conflicts, so two keys may have the same "

@@ -561,7 +561,7 @@ static const struct api_field import_response[] = {
               "whether imported keys may be evicted; the status is then 507"),
     API_FIELD("may_be_truncated", FLAG, "whether an SQL dump lacks its closing line"),
     API_FIELD("may_have_conflicts", FLAG,
-              "whether the file had too many keys to check all of them for conflicts"),
+              "whether two different keys of the file may have the same name in the project"),
     API_FIELD("converted", NUMBER,
               "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};

@@ -207,6 +207,25 @@ class FileTest(SourceTest):
                     self.run_cli(*words, "--table", selected, stdin=first + second)
                     self.assertEqual(self.values(), {place["key"]: b"1"})
 
+    def test_a_skipped_column_may_hide_a_conflict(self):
+        api = Api(self.cluster[1])
+        for kind, head, row in (
+            ("csv", "tenant,key,value\n", "%s,%s,%d\n"),
+            ("sql", "CREATE TABLE keyv(tenant, key, value);\n",
+             "INSERT INTO keyv VALUES('%s','%s',%d);\n"),
+            ("sql", "", "COPY keyv (tenant, key, value) FROM stdin;\n%s\t%s\t%d\n\\.\n"),
+        ):  # fmt: skip
+            for tenant, key, warns in (("a", "k", False), ("b", "j", False), ("b", "k", True)):
+                with self.subTest(row=row, tenant=tenant, key=key):
+                    data = (head + row % ("a", "k", 1) + row % (tenant, key, 2)).encode()
+                    for mode in (("--dry-run",), REPLACE, ()):
+                        result = self.run_cli("import", "--format", kind, *mode, stdin=data)
+                        self.assertEqual("conflict" in result.err, warns, result.err)
+                    self.assertEqual(self.values()[key], b"2")
+                    route = f"/api/v1/import?project=default&format={kind}"
+                    status, _, answer = api.raw("POST", route, data)
+                    self.assertEqual((status, b"may_have_conflicts" in answer), (200, warns))
+
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
         rows = b"namespace,key,value,expires\na,b:c,1,\na:b,c,2,\nd,b:c,3,\n"
