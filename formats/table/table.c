@@ -212,7 +212,9 @@ static enum error_code parse_row(struct table *table, const struct window *windo
         *value = csv_unescape(*value);
     }
     table->key_form = form_of_key(table);
-    table->is_form_uncertain = table->key_form == KEY_FORM_VERBATIM && table->columns.skipped != 0;
+    /* `others` includes the columns of earlier statements, whose keys this row may repeat. */
+    table->is_form_uncertain =
+        table->key_form == KEY_FORM_VERBATIM && table->columns.others.count > 0;
     table->key_form = table->is_form_uncertain ? form_of_skipped_cells(table) : table->key_form;
     enum error_code code = parse_keyv(table, window, key, *value, error);
     return code == ERROR_NONE ? parse_ttl(&table->columns, window, ttl, ttl_ms, error) : code;

@@ -225,6 +225,11 @@ class FileTest(SourceTest):
                     route = f"/api/v1/import?project=default&format={kind}"
                     status, _, answer = api.raw("POST", route, data)
                     self.assertEqual((status, b"may_have_conflicts" in answer), (200, warns))
+        statements = ["INSERT INTO keyv (note, key, value) VALUES ('a', 'k', 3);\n",
+                      "INSERT INTO keyv (key, value) VALUES ('k', 4);\n"]  # fmt: skip
+        for ordered, last in ((statements, b"4"), (statements[::-1], b"3")):
+            self.run_cli("import", stdin="".join(ordered).encode())
+            self.assertEqual(self.values()["k"], last)
 
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
