@@ -304,7 +304,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "recovery-revives-split": (
         "a node learns a split from a backup, although an earlier recovery has abandoned it",
         "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",
-        "applied >= split->index || (applied == 0", "(applied == 0"),
+        "if (applied >= split->index) {", "if (false) {"),
+    "recovery-mixes-histories": (
+        "a shard continues from a backup whose splits contradict those of the cluster",
+        "scenario/an_abandoned_history", "node/cluster/recovery/verifier.c",
+        "= verifier->staged_state.applied_index;", "= 0;"),
     "split-ignores-new-learner": (
         "a split starts before a new learner can create the child",
         "scenario/child_on_a_new_learner", "node/cluster/split/controller.c",

@@ -26,8 +26,10 @@ struct verifier {
     struct queue replicas;
     struct shard_scrub scrub;
     struct queue staged;
-    uint64_t staged_index[LIMIT_SHARDS]; /* distinguishes a copy that was staged again */
-    unsigned staged_shard; /* The thread pool owns this field and the next two while in flight. */
+    uint64_t staged_index[LIMIT_SHARDS];  /* distinguishes a copy that was staged again */
+    uint64_t ignored_index[LIMIT_SHARDS]; /* of a staged copy that inventories leave out, or 0 */
+    unsigned staged_shard; /* The thread pool owns this field and the next three while in flight. */
+    struct machine_state staged_state;
     struct slot_map staged_slots;
     struct error staged_error;
     struct error failure; /* other than corruption; reported until `retry_ms` */
@@ -88,14 +90,13 @@ static void verify_on_pool(void *data) {
     struct verifier *verifier = data;
     const struct config *config = verifier->local->config;
     struct error *error = &verifier->staged_error;
-    struct machine_state state;
     char *path = machine_staged_path(config->data_dir, verifier->staged_shard);
     char *aside = files_path_with_suffix(path, STAGED_CORRUPT_SUFFIX);
     const struct machine_options options = {.path = path,
                                             .cluster = config->cluster,
                                             .shard = verifier->staged_shard,
                                             .level_max = release_level()};
-    error->code = machine_verify(&options, &state, error);
+    error->code = machine_verify(&options, &verifier->staged_state, error);
     if (error->code == ERROR_NONE) {
         error->code = machine_read_slots(&options, &verifier->staged_slots, error);
     }
@@ -106,34 +107,57 @@ static void verify_on_pool(void *data) {
     mem_free(path);
 }
 
+/* In ascending order of severity. */
+enum split_verdict {
+    SPLIT_IS_FACT,
+    SPLIT_IS_DOUBTFUL, /* It takes effect only if the copy becomes a source. */
+    SPLIT_CONTRADICTS  /* The copy and the cluster disagree about which shard has a project. */
+};
+
 /* A split is a fact, unless an earlier recovery has continued its parent without it. The replica of
  * the parent has then passed the split's index, so only a node that has one can tell. */
-static bool may_learn(const struct verifier *verifier, const struct slot_map *listed) {
-    bool has_recovered = fences_list(verifier->fences)->cluster_id != 0;
-    for (unsigned child = listed->n_bootstrap_shards; child < slot_map_shards(listed); child++) {
-        const struct split *split = slot_map_find_split(listed, child);
-        const struct split *known = slot_map_find_split(shards_slots(verifier->shards), child);
-        if (known != NULL &&
-            (known->parent != split->parent || known->first != split->first ||
-             known->last != split->last || (known->index != 0 && known->index != split->index))) {
-            return false;
-        }
-        if (child >= shards_count(verifier->shards) &&
-            split->parent < shards_count(verifier->shards)) {
-            uint64_t applied = shards_get(verifier->shards, split->parent)->state.applied_index;
-            if (applied >= split->index || (applied == 0 && has_recovered)) {
-                return false;
-            }
-        }
+static enum split_verdict judge_split(const struct verifier *verifier, unsigned child,
+                                      const struct split *split) {
+    const struct split *known = slot_map_find_split(shards_slots(verifier->shards), child);
+    unsigned n_shards = shards_count(verifier->shards);
+    if (known != NULL && (known->parent != split->parent || known->first != split->first ||
+                          known->last != split->last)) {
+        return SPLIT_CONTRADICTS;
     }
-    return true;
+    if (known != NULL && known->index != 0) {
+        return known->index == split->index ? SPLIT_IS_FACT : SPLIT_IS_DOUBTFUL;
+    }
+    if (split->parent >= n_shards) {
+        return SPLIT_IS_FACT;
+    }
+    uint64_t applied = shards_get(verifier->shards, split->parent)->state.applied_index;
+    if (applied >= split->index) {
+        /* A copy of the parent would replace that replica, but another shard's would not. */
+        return split->parent == verifier->staged_shard ? SPLIT_IS_DOUBTFUL : SPLIT_CONTRADICTS;
+    }
+    bool has_recovered = fences_list(verifier->fences)->cluster_id != 0;
+    return applied == 0 && has_recovered ? SPLIT_IS_DOUBTFUL : SPLIT_IS_FACT;
 }
 
 /* A split that is only planned has moved no data, and the cluster may have a different plan. */
-static void learn_splits(const struct verifier *verifier, struct slot_map listed) {
+static void review_splits(struct verifier *verifier, struct slot_map listed) {
+    enum split_verdict worst = SPLIT_IS_FACT;
     listed.n_splits = slot_map_shards(&listed) - listed.n_bootstrap_shards;
-    if (may_learn(verifier, &listed)) {
+    for (unsigned i = 0; i < shards_count(verifier->shards); i++) {
+        splitter_on_shard_event(verifier->splitter, i); /* for the entries that were just applied */
+    }
+    for (unsigned i = 0; i < listed.n_splits; i++) {
+        enum split_verdict verdict =
+            judge_split(verifier, listed.n_bootstrap_shards + i, &listed.splits[i]);
+        worst = verdict > worst ? verdict : worst;
+    }
+    if (worst == SPLIT_IS_FACT) {
         splitter_learn(verifier->splitter, &listed);
+    } else if (worst == SPLIT_CONTRADICTS) {
+        verifier->ignored_index[verifier->staged_shard] = verifier->staged_state.applied_index;
+        say_warn("ignoring a staged copy with an abandoned split", "shard=%u detail=%s",
+                 verifier->staged_shard,
+                 "the cluster has continued without a split in this copy; use a newer backup");
     }
 }
 
@@ -146,7 +170,7 @@ static void on_verified(void *data) {
                  "the recovery cannot use this copy; run invoke-kv cluster recover --from again");
     }
     if (error->code == ERROR_NONE && !verifier->local->is_stopping) {
-        learn_splits(verifier, verifier->staged_slots);
+        review_splits(verifier, verifier->staged_slots);
     }
     slot_map_free(&verifier->staged_slots);
     verifier->staged.is_in_flight = false;
@@ -191,6 +215,10 @@ void verifier_answer(struct verifier *verifier, const struct survey *survey,
         if (verifier->staged_index[i] != shard->staged.applied) {
             verifier->staged_index[i] = shard->staged.applied;
             verifier->staged.verified_ms[i] = 0;
+        }
+        if (shard->staged.applied > 0 && shard->staged.applied == verifier->ignored_index[i]) {
+            shard->staged = (struct shard_copy){0};
+            shard->checks &= (uint8_t)~CHECK_LOG_CONTINUES_STAGED;
         }
         /* A replica that has applied nothing consists of its log, which the startup verified. */
         if (shard->replica.applied == 0 || check_or_queue(&verifier->replicas, survey, i)) {

@@ -1,7 +1,7 @@
 /* Verifies this node's replicas and staged copies before a recovery relies on them. A corrupt
  * replica is quarantined and a corrupt staged copy is set aside, so the next plan avoids them.
  * The node learns the splits of an intact staged copy, for the reason that log_scanner.h gives.
- * Event loop only. */
+ * A copy whose splits contradict the cluster's is not offered as a source. Event loop only. */
 #pragma once
 
 #include "node/cluster/recovery/messages.h"

@@ -156,35 +156,41 @@ SCENARIO(a_recovery_waits_for_a_voter_that_has_yet_to_create_the_child) {
 
 /* --- staged copies ---------------------------------------------------------------------------- */
 
-#define BACKUP_PATH "/data/backup.db"
+#define BACKUP_PATH "/data/backup-%u.db"
 
 static unsigned backup_shard;
 
-/* Copies the files of node 2's replica to the disk of node 1. */
-static void take_backup(unsigned shard) {
-    struct disk *to = cluster_node(1)->host->disk;
-    const struct disk_names *names = &cluster_node(2)->host->disk->names;
-    char prefix[32];
-    snprintf(prefix, sizeof prefix, "/data/shard-%u.db", shard);
-    backup_shard = shard;
-    node_stop(cluster_node(2));
-    UNTIL(cluster_node(2)->state == NODE_DOWN);
+static void copy_to_backup(unsigned from_node, const char *prefix, unsigned to_node,
+                           unsigned shard) {
+    struct disk *to = cluster_node(to_node)->host->disk;
+    const struct disk_names *names = &cluster_node(from_node)->host->disk->names;
     for (size_t i = 0; i < names->n; i++) {
         struct inode *from = names->items[i].inode, *copy;
         char path[DISK_PATH_SIZE];
         if (text_starts_with(names->items[i].path, prefix)) {
-            snprintf(path, sizeof path, BACKUP_PATH "%.200s",
+            snprintf(path, sizeof path, BACKUP_PATH "%.200s", shard,
                      names->items[i].path + strlen(prefix));
             EXPECT(disk_create(to, path, false, &copy) == 0);
             EXPECT(from->size == 0 || disk_write(to, copy, inode_bytes(from), from->size, 0) > 0);
         }
     }
-    node_start(cluster_node(2));
 }
 
-static void stage_backup(void *data) {
+/* Copies the files of a replica to the disk of another node. */
+static void take_backup(unsigned shard, unsigned from_node, unsigned to_node) {
+    char prefix[32];
+    snprintf(prefix, sizeof prefix, "/data/shard-%u.db", shard);
+    node_stop(cluster_node(from_node));
+    UNTIL(cluster_node(from_node)->state == NODE_DOWN);
+    copy_to_backup(from_node, prefix, to_node, shard);
+    node_start(cluster_node(from_node));
+}
+
+static void stage_in_node(void *data) {
     const struct config *config = &((struct node *)data)->config;
-    const struct machine_options options = {.path = BACKUP_PATH,
+    char path[32];
+    snprintf(path, sizeof path, BACKUP_PATH, backup_shard);
+    const struct machine_options options = {.path = path,
                                             .cluster = config->cluster,
                                             .shard = backup_shard,
                                             .filter_bytes = MIB,
@@ -199,11 +205,16 @@ static void stage_backup(void *data) {
     }
 }
 
+static void stage_backup(unsigned shard, unsigned node) {
+    backup_shard = shard;
+    run_in_node(cluster_node(node), stage_in_node, cluster_node(node));
+}
+
 static void miss_split_and_lose_quorum(unsigned shard_to_back_up) {
     start(3, 2);
     loss_stall(NODE_1, 0);
     split(1, 2);
-    take_backup(shard_to_back_up);
+    take_backup(shard_to_back_up, 2, 1);
     loss_kill(NODES_2_3);
     loss_restart_stalled();
     UNTIL(loss_survivors_are_connected());
@@ -212,7 +223,7 @@ static void miss_split_and_lose_quorum(unsigned shard_to_back_up) {
 /* The backup is of shard 0, which lists the split, or of the parent, which has applied it. */
 SCENARIO_SEEDS(a_recovery_finds_a_split_in_a_staged_copy, 2) {
     miss_split_and_lose_quorum(scenario_seed() % 2);
-    run_in_node(cluster_node(1), stage_backup, cluster_node(1));
+    stage_backup(scenario_seed() % 2, 1);
     loss_recover(0);
     EXPECT(slot_map_shards(slots_of(1)) == 3);
     loss_check_counters();
@@ -224,10 +235,130 @@ SCENARIO(a_recovery_ignores_a_split_that_an_earlier_one_has_abandoned) {
     loss_recover(0);
     loss_replace();
     loss_kill(NODES_2_3);
-    run_in_node(cluster_node(1), stage_backup, cluster_node(1));
+    stage_backup(0, 1);
     loss_recover(0);
     EXPECT(slot_map_shards(slots_of(1)) == 2);
     loss_check_counters();
+}
+
+/* --- staged copies on a node without a replica ------------------------------------------------ */
+
+enum { PLACED_NODES = 4, ALL_PLACED_NODES = 2 | 4 | 8 | 16 };
+
+static bool has_replica(unsigned id, unsigned shard) {
+    return shard_has_data(shards_get(cluster_node(id)->server->shards, shard));
+}
+
+/* Returns the node without a replica of the shard, or 0 while a move is in progress. */
+static unsigned find_outsider(unsigned shard) {
+    unsigned outsider = 0, n = 0;
+    for (unsigned id = 1; id <= PLACED_NODES; id++) {
+        n += !has_replica(id, shard);
+        outsider = has_replica(id, shard) ? outsider : id;
+    }
+    return n == 1 ? outsider : 0;
+}
+
+static unsigned await_outsider(unsigned shard) {
+    run_for_ms(20000);
+    UNTIL(find_outsider(shard) != 0);
+    return find_outsider(shard);
+}
+
+static void keep_only(unsigned survivor) {
+    loss_kill(ALL_PLACED_NODES & ~bit(cluster_node(survivor)));
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+}
+
+/* Splits shard 1 behind the survivor's back, and gives the survivor backups of both halves. */
+static void split_behind(unsigned survivor) {
+    unsigned other = 1 + survivor % PLACED_NODES;
+    loss_stall(bit(cluster_node(survivor)), 0);
+    run_for_ms(2500);
+    EXPECT_ANSWER("2", other, "CLUSTER SPLIT 1");
+    run_for_ms(1000);
+    other = leader_of(2)->id;
+    take_backup(1, other, survivor);
+    run_for_ms(1000);
+    take_backup(2, other, survivor);
+    keep_only(survivor);
+}
+
+static bool plans(const char *plan, unsigned shard, const char *source) {
+    char step[48];
+    snprintf(step, sizeof step, "[shard, %u, source, %s", shard, source);
+    return has(plan, step);
+}
+
+/* Like the command line, this stages the shards in the plan, and repeats the recovery while a shard
+ * has no quorum. Returns the shards that a plan has emptied, as a bit mask. */
+static unsigned recover_from_backups(unsigned node) {
+    unsigned staged = 0, emptied = 0;
+    for (const char *plan; !has(plan = loss_plan(node), "[quorum_intact]");) {
+        unsigned next = (staged & 2) == 0 ? 1 : 2;
+        if ((staged >> next & 1) == 0 && plans(plan, next, "")) {
+            stage_backup(next, node);
+            staged |= 1U << next;
+            continue;
+        }
+        for (unsigned shard = 0; shard <= 2; shard++) {
+            emptied |= (unsigned)plans(plan, shard, "empty") << shard;
+        }
+        EXPECT(text_starts_with(loss_confirm(node, plan), "OK"));
+        EXPECT(text_starts_with(loss_outcome(node), "[state, done"));
+    }
+    return emptied;
+}
+
+static void start_placed(void) {
+    loss_start((struct cluster_options){.n_nodes = PLACED_NODES, .n_shards = 2, .replicas = 3});
+}
+
+/* After an earlier recovery, the survivor cannot tell whether the split was abandoned. It then
+ * learns the split from the recovered parent, and the child needs a second plan. */
+SCENARIO_SEEDS(a_recovery_finds_a_staged_split_without_a_replica_of_the_parent, 2) {
+    start_placed();
+    if (scenario_seed() == 2) {
+        keep_only(1 + await_outsider(1) % PLACED_NODES);
+        loss_recover(0);
+        loss_replace();
+    }
+    unsigned survivor = await_outsider(1);
+    split_behind(survivor);
+    EXPECT(recover_from_backups(survivor) == 0);
+    loss_check_counters();
+    loss_replace();
+}
+
+/* The backups are from a split that a recovery has abandoned. Since then, the cluster has made no
+ * split, the same one, or another one with the same child. Every project must return, unless a plan
+ * says that its shard restarts empty. */
+SCENARIO_SEEDS(a_recovery_from_an_abandoned_history_hides_no_loss, 3) {
+    bool is_other_split = scenario_seed() == 3;
+    start_placed();
+    unsigned keeper = 1 + await_outsider(1) % PLACED_NODES;
+    split_behind(keeper);
+    loss_recover(0);
+    loss_replace();
+    if (scenario_seed() > 1) {
+        EXPECT_ANSWER("2", keeper, "CLUSTER SPLIT %u", is_other_split ? 0 : 1);
+    }
+    unsigned survivor = await_outsider(1);
+    for (unsigned shard = 1; shard <= 2 && survivor != keeper; shard++) {
+        char path[32];
+        snprintf(path, sizeof path, BACKUP_PATH, shard);
+        copy_to_backup(keeper, path, survivor, shard);
+    }
+    keep_only(survivor);
+    unsigned emptied = recover_from_backups(survivor);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        bool is_gone = strcmp(loss_ask(survivor, i, "EXISTS counter"), "1") != 0;
+        if (is_gone && (emptied >> shard_of_project(survivor, i) & 1) == 0) {
+            sim_fail("DATA-LOST project p%u is gone, although no plan has emptied its shard", i);
+        }
+    }
+    EXPECT(is_other_split || emptied == 0);
 }
 
 /* --- logs ------------------------------------------------------------------------------------- */
