@@ -266,11 +266,11 @@ IKV_API void ikv_options_set_notice(ikv_options *options,
 IKV_API int ikv_open(const char *seeds, const ikv_options *options, ikv_client **client,
                      char *message, size_t message_size);
 
-/* Closes the client, which takes at most about 300 ms. In-flight requests fail with
- * IKV_ERR_CLOSED, or IKV_ERR_UNKNOWN_OUTCOME for writes that were sent, and all callbacks finish
- * before this returns. Project handles remain valid until they are closed, but their requests
- * return IKV_ERR_CLOSED. In a callback, returns IKV_ERR_DEADLOCK and does nothing. NULL is
- * ignored. */
+/* Closes the client, which takes at most about 300 ms, or twice that if writes are waiting because
+ * of ikv_project_keep_order(). In-flight requests fail with IKV_ERR_CLOSED, or
+ * IKV_ERR_UNKNOWN_OUTCOME for writes that were sent, and all callbacks finish before this returns.
+ * Project handles remain valid until they are closed, but their requests return IKV_ERR_CLOSED. In
+ * a callback, returns IKV_ERR_DEADLOCK and does nothing. NULL is ignored. */
 IKV_API int ikv_close(ikv_client *client);
 
 /* Integration with an event loop. A client opened with IKV_OPTION_THREAD 0 has no thread. When

@@ -70,14 +70,20 @@ static bool denies_support(const char *text) {
            strstr(text, "wrong number of arguments") != NULL;
 }
 
+/* order_note_progress() handles a success. */
 static void on_probe_reply(void *data, ikv_reply *reply) {
     struct ikv_project *project = data;
-    int error = ikv_reply_error(reply);
     project->order.is_probing = false;
-    if (error == IKV_OK || (error == IKV_ERR_REFUSED && denies_support(ikv_reply_message(reply)))) {
-        set_support(project->client, error == IKV_OK ? ORDER_SUPPORTED : ORDER_UNSUPPORTED);
+    if (ikv_reply_error(reply) == IKV_ERR_REFUSED && denies_support(ikv_reply_message(reply))) {
+        set_support(project->client, ORDER_UNSUPPORTED);
     }
     project_unref(project);
+}
+
+static bool is_probe(const struct request *request) {
+    static const char body[] = "$4\r\nONCE\r\n$7\r\nORDERED\r\n";
+    return request->body_size == strlen(body) &&
+           slice_equal_nocase(slice_make(request->body, request->body_size), body);
 }
 
 /* Each handle asks for itself, because another project's question may be delayed or denied. */
@@ -512,6 +518,10 @@ static bool follows_another(const struct order_entry *entry) {
 void order_note_progress(struct request *request) {
     const struct order_entry *entry = &request->order;
     if (entry->scope == ORDER_NONE) {
+        /* An application that has asked relies on the answer at once, so its probes count too. */
+        if (is_probe(request)) {
+            set_support(request->client, ORDER_SUPPORTED);
+        }
         return;
     }
     uint64_t now_ms = request->client->now_ms;

@@ -17,6 +17,9 @@ const CONTAINERS = new Set(Object.keys(TABLE).filter((name) => name.includes('|'
 /** @param {AnyWord} [word] */
 const nameOf = (word = '') => (typeof word === 'string' ? word.slice(0, NAME_MAX) : toText(word.subarray(0, NAME_MAX))).toLowerCase();
 
+/** @type {(words: AnyWord[]) => boolean} */
+const isOrderProbe = (words) => words.length === 2 && nameOf(words[0]) === 'once' && nameOf(words[1]) === 'ordered';
+
 /**
  * Classifies a command like call_kind_of() in the C client.
  * @param {AnyWord[]} words
@@ -24,7 +27,7 @@ const nameOf = (word = '') => (typeof word === 'string' ? word.slice(0, NAME_MAX
 function kindOf(words) {
   const first = nameOf(words[0]);
   const name = CONTAINERS.has(first) && words.length > 1 ? `${first}|${nameOf(words[1])}` : first;
-  if ((words.length === 2 && (name === 'getex' || (name === 'once' && nameOf(words[1]) === 'ordered'))) ||
+  if ((words.length === 2 && name === 'getex') || (name === 'once' && isOrderProbe(words)) ||
       (name === 'project|token' && nameOf(words[2]) === 'list')) {
     return 'read';
   }
@@ -245,4 +248,4 @@ class CommandLink {
   rest() {}
 }
 
-module.exports = { CommandLink, kindOf };
+module.exports = { CommandLink, isOrderProbe, kindOf };

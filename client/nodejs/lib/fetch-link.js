@@ -3,7 +3,7 @@
 
 const { Budget } = require('./budget.js');
 const { fromText, toText } = require('./bytes.js');
-const { CommandLink } = require('./command-link.js');
+const { CommandLink, isOrderProbe } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
 const { Call } = require('./fetch-call.js');
 const { Failure } = require('./fetch-failure.js');
@@ -137,6 +137,7 @@ class FetchLink extends CommandLink {
       }
       const release = this.#admit(id, call, project.pipeline.scope.name);
       this.#order(call, commands, project);
+      const isProbe = isOrderProbe(commands[0]);
       const span = trace.isTraced() && new trace.Call(op, project.pipeline.scope.name, trace.textsOf(parts, size), this.#nodes.current);
       /** @param {unknown} [error] */
       const finish = (error) => {
@@ -149,6 +150,9 @@ class FetchLink extends CommandLink {
       };
       this.#supervise(call, () => this.#run(call, project), project.pipeline).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
         finish();
+        if (isProbe) {
+          this.#nodes.hasAfter = true; // The caller relies on the order at once, even if the level has only just been raised.
+        }
         resolve(value);
       }, (error) => {
         finish(error);

@@ -18,9 +18,10 @@ const refusedSince = new WeakMap();
  * @param {object} connection
  * @param {() => Promise<Result>} ask
  * @param {string} [unknown] another reason code with which older releases reject the call
+ * @param {number} [maxWaitMs]
  * @returns {Promise<Result>}
  */
-async function whenKnown(connection, ask, unknown = 'unknown_command') {
+async function whenKnown(connection, ask, unknown = 'unknown_command', maxWaitMs = WAIT_MS) {
   for (;;) {
     try {
       return await ask();
@@ -32,7 +33,7 @@ async function whenKnown(connection, ask, unknown = 'unknown_command') {
       }
       const since = refusedSince.get(connection) ?? now();
       refusedSince.set(connection, since);
-      if (isUnknown || now() - since > WAIT_MS) {
+      if (isUnknown || now() - since > Math.min(WAIT_MS, maxWaitMs)) {
         const text = `the cluster does not support this call yet: upgrade all its nodes (${error.message})`;
         throw Object.assign(new KvError('UNSUPPORTED', text), { cause: error });
       }

@@ -17,12 +17,13 @@ const UNORDERED_READS = /^(elements|eval_ro|evalsha_ro|memory|object|xinfo|xread
 
 /**
  * Resolves if the cluster keeps the order of requests.
- * @param {{ keepsOrder?: boolean }} link remembers the answer
+ * @param {{ keepsOrder?: boolean, timeout: number }} link remembers the answer
  * @param {(words: string[]) => Promise<unknown>} ask
  */
 async function probeOrder(link, ask) {
   try {
-    await whenKnown(link, () => ask(['ONCE', 'ORDERED']));
+    // The calls that wait for the answer must get it before they time out.
+    await whenKnown(link, () => ask(['ONCE', 'ORDERED']), undefined, link.timeout / 2);
     link.keepsOrder = true;
   } catch (error) {
     // Releases before level 8 take ORDERED for a session without a command.

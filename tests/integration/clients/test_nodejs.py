@@ -105,7 +105,8 @@ class NodePackage(ClusterTest):
         node.stop()
         node.binary = None
         cluster.start()
-        result = PACKAGE.run_tool("node", "test/raised-level.cjs", f"{node.host}:{node.port}")
+        addresses = f"{node.host}:{node.port}", f"http://{node.host}:{node.http_port}"
+        result = PACKAGE.run_tool("node", "test/raised-level.cjs", *addresses)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_the_file_of_a_memory_kv_is_an_export(self):
