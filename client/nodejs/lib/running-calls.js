@@ -125,10 +125,11 @@ class RunningCalls {
   /**
    * @param {object} link
    * @param {string} key
+   * @param {number} timeout
    */
-  beginUpdate(link, key) {
+  beginUpdate(link, key, timeout) {
     this.#notify({ uses: [{ key, by: 'set' }], clears: false });
-    return this.#orderOf(link).beginUpdate(key);
+    return this.#orderOf(link).beginUpdate(key, timeout);
   }
 
   /**

@@ -3,6 +3,8 @@
 // The function of an update may itself await a call that waits here, and nothing reveals whether it does. While such a
 // function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
 // A waiting call on several keys can pass the wait on to any key, so while there is one, a call on any key does the same.
+// A call whose own deadline precedes that of an update releases the updates ahead of it after half of its timeout,
+// because programs from before this order existed expect it to succeed.
 // Released updates stay correct because of their version check, and all other calls keep their order.
 //
 // A kv with strictOrder uses reserve() instead, whose places are released only when their calls end or the link closes.
@@ -18,6 +20,7 @@ const { PATIENCE_MS } = require('./turns.js');
 
 const WAITING_MAX = 100000;
 const WAITING_SIZE_MAX = 256 * 1024 * 1024;
+const ROUNDING_MS = 10; // A call of several steps passes on the rest of its timeout, which is then slightly shorter.
 
 /** @type {WeakMap<object, Set<UpdateOrder>>} For each link, the orders in which calls may be waiting. */
 const ordersOfLinks = new WeakMap();
@@ -102,6 +105,7 @@ class UpdateOrder {
   #pending = new Set(); // the keys that have a pending function and may have holders
   #wideWaiting = 0;
   #lastPosition = 0;
+  #lastDeadline = -Infinity; // of all updates so far
   #waiting = 0;
   #waitingSize = 0;
   /** @type {{ holders: Set<Place> } | undefined} */
@@ -241,6 +245,22 @@ class UpdateOrder {
   }
 
   /**
+   * Returns the timer that keeps a waiting call from timing out behind an update that has more time.
+   * @param {Footprint} footprint
+   * @param {number} timeout
+   */
+  #limitWait(footprint, timeout) {
+    if (now() + timeout + ROUNDING_MS >= this.#lastDeadline) {
+      return undefined;
+    }
+    return setTimeout(() => {
+      for (const key of this.#wideWaiting > 0 ? [...this.#keys.values()] : select(this.#keys, footprint)) {
+        this.#release(key, [...key.holders]);
+      }
+    }, timeout / 2);
+  }
+
+  /**
    * Sends a request after the updates that delay it. They have deadlines, so a default timeout can start afterwards.
    * Reservations have none, so `strictWaitMs` limits the wait for them.
    * @param {Footprint} footprint
@@ -255,6 +275,7 @@ class UpdateOrder {
     const stopWaiting = () => {
       place.start = () => {};
       clearTimeout(timer);
+      clearTimeout(limit);
       forget?.();
     };
     const fail = (/** @type {unknown} */ error) => {
@@ -264,6 +285,7 @@ class UpdateOrder {
     const expire = () => fail(this.#reserved ? strictTimeout() : errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline'));
     const waitMs = timeout || (this.#reserved ? strictWaitMs : 0);
     const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
+    const limit = timeout > 0 ? this.#limitWait(footprint, timeout) : undefined;
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
       if (this.#refusal !== undefined) {
@@ -302,10 +324,14 @@ class UpdateOrder {
 
   /**
    * @param {string} name the key
+   * @param {number} timeout
    * @returns {UpdatePlace}
    */
-  beginUpdate(name) {
-    const place = this.#add({ uses: [{ key: name }] }, name.length);
+  beginUpdate(name, timeout) {
+    const footprint = { uses: [{ key: name }] };
+    const place = this.#add(footprint, name.length);
+    const limit = place.predecessors > 0 ? this.#limitWait(footprint, timeout) : undefined;
+    this.#lastDeadline = Math.max(this.#lastDeadline, now() + timeout);
     const [id] = place.ids;
     const key = this.#keys.get(id) ?? { updates: 0, holders: new Set(), functions: 0, spentMs: 0, writeMs: 0 };
     this.#keys.set(id, key);
@@ -314,7 +340,7 @@ class UpdateOrder {
     place.isHolding = true;
     this.#countFunctions(key, 0);
     return {
-      granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = resolve)) : undefined,
+      granted: place.predecessors > 0 ? new Promise((resolve) => (place.start = () => resolve(clearTimeout(limit)))) : undefined,
       queue: key,
       read: async (send) => {
         const lastPosition = this.#lastPosition;
@@ -326,6 +352,7 @@ class UpdateOrder {
       },
       runFunction: (run) => this.#runFunction(key, run),
       end: () => {
+        clearTimeout(limit);
         if (--key.updates === 0) {
           this.#keys.delete(id);
         }

@@ -95,11 +95,55 @@ test('a call that a synchronous function makes follows the update', async () => 
   assert.equal(await inner, 11);
 });
 
+// Returns a handle whose requests each take 10 ms.
+function distantHandle(timeout, options = {}) {
+  const link = new linkModule.MemoryLink('p', undefined, Date.now);
+  const addNow = link.add.bind(link);
+  link.add = (op, project, limit, size, valueSize, number, extra, resolve, ...rest) =>
+    addNow(op, project, limit, size, valueSize, number, extra, (value) => setTimeout(resolve, 10, value), ...rest);
+  return /** @type {any} */ (new kvModule.Kv(link, 0, 'p', timeout, options));
+}
+
+// Each returns updates that add 1 to the key a, and keep it busy for at least 200 ms.
+const BACKLOGS = {
+  burst: (kv) => Array.from({ length: 20 }, () => kv.update('a', add)),
+  slow: (kv) => [kv.update('a', (n) => new Promise((resolve) => setTimeout(resolve, 200, add(n))))],
+};
+const JOINS = { getMany: (kv) => kv.getMany(['a', 'b']), commit: (kv) => kv.atomic().get('a').get('b').commit() };
+const LATER_CALLS = [
+  (kv, key, limits) => kv.get(key, limits), (kv, key, limits) => kv.has(key, limits), (kv, key, limits) => kv.getMany([key, 'c'], limits),
+  (kv, key, limits) => kv.listPage(key, '0', 10, limits), (kv, key, limits) => kv.incr(key, 0, limits), (kv, key, limits) => kv.persist(key, limits),
+  (kv, key, limits) => kv.atomic().sum(key, 0).commit(limits), (kv, key, limits) => kv.command(['EXISTS', key], limits),
+  (kv, key, limits) => kv.update(key, refuse, null, limits).catch((error) => assert.equal(error.message, 'refused')),
+];
+
+test('no call times out behind updates that have more time than it has', async () => {
+  const runs = Object.entries(BACKLOGS).flatMap(([name, backlog]) => LATER_CALLS.flatMap((call) => [undefined, ...Object.values(JOINS)].map(async (join) => {
+    const kv = distantHandle(0);
+    const updates = backlog(kv);
+    const joined = join?.(kv);
+    await assert.doesNotReject(call(kv, join ? 'b' : 'a', { timeout: 150 }), `${name}, ${call}, ${join}`);
+    await Promise.all([...updates, joined]);
+    assert.equal(await kv.get('a'), updates.length);
+  })));
+  await Promise.all([...runs, advance(2000)]);
+});
+
+test('updates keep their places if later calls have as much time, or use other keys', async () => {
+  const runs = [[600, undefined], [0, { timeout: 600 }]].flatMap(([timeout, limits]) => ['json', 'rich'].map(async (values) => {
+    const kv = distantHandle(timeout, { values });
+    const calls = [...Array.from({ length: 20 }, () => kv.update('a', add, null, limits)), kv.get('b', { timeout: 50 })];
+    const sum = kv.atomic().sum('a', 100).commit(limits);
+    assert.deepEqual([(await Promise.all(calls))[19], (await sum).ok, await kv.get('a')], [20, true, 120]);
+  }));
+  await Promise.all([...runs, advance(1000)]);
+});
+
 test('a waiting call keeps its timeout and signal, and then has no effect', async () => {
   const [kv] = handles('p');
   const abort = new AbortController();
   const calls = Promise.all([
-    kv.update('n', () => new Promise((_, reject) => setTimeout(reject, 100, { code: 'thrown' }))),
+    kv.update('n', () => new Promise((_, reject) => setTimeout(reject, 100, { code: 'thrown' })), null, { timeout: 50 }),
     kv.set('n', 5, null, { timeout: 50 }), kv.setMany({ n: 6 }, { signal: abort.signal }), kv.update('n', add, null, { timeout: 50 }), kv.incr('n'),
   ].map((call) => call.catch(({ code }) => code)));
   abort.abort({ code: 'aborted' });
