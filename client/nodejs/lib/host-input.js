@@ -14,6 +14,7 @@ const NAME_MAX = 20;
 // The host's connection may have administrative rights, so a guest may run only the commands that the table marks for it.
 const ALLOWED = new Set(Object.keys(TABLE).filter((name) => TABLE[name][2] === 'guest').map((name) => name.toUpperCase()));
 const CONTAINERS = new Set([...ALLOWED].filter((name) => name.includes('|')).map((name) => name.split('|')[0]));
+const READS = new Set([...ALLOWED].filter((name) => TABLE[name.toLowerCase()][1] === 'read'));
 
 /**
  * JSON.parse needs many times the size of a text that consists of tiny elements, so they are counted first.
@@ -80,6 +81,12 @@ function parseCommand(words, isInTransaction) {
   return parsed;
 }
 
+/**
+ * Whether a valid request is certain not to write.
+ * @param {Record<string, any>} request
+ */
+const isRead = ({ type, words }) => type === 'command' && READS.has(words[0]);
+
 /** @param {unknown} commands */
 function parseTransaction(commands) {
   if (!Array.isArray(commands) || commands.length === 0) {
@@ -102,4 +109,4 @@ function checkKey(key) {
   }
 }
 
-module.exports = { checkKey, parseCommand, parseMessage, parseTransaction };
+module.exports = { checkKey, isRead, parseCommand, parseMessage, parseTransaction };

@@ -5,7 +5,7 @@ const { CallTable } = require('./call-table.js');
 const { openChannel, peekType, sessionEnded, tooLong, VERSION } = require('./channel.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
-const { parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
+const { isRead, parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
 const { watchLock } = require('./host-lock-turns.js');
 const { HostTurns } = require('./host-turns.js');
 const { ForwardedWatch } = require('./host-watch.js');
@@ -20,6 +20,7 @@ const MESSAGE_BYTES_MIN = 4096; // the greeting and every error must fit
 const MESSAGE_BYTES_MAX = 256 * 1024 * 1024; // a message must fit in a string
 const ERROR_TEXT_MAX = 500;
 const LOCK_BYTES_MAX = 65 * 1024; // key and value
+const REPEAT_MIN_MS = 50; // With less time left, a read has simply timed out.
 
 /** @typedef {typeof DEFAULT_LIMITS} Limits */
 /** @typedef {Record<string, any>} Message */
@@ -48,6 +49,7 @@ class Session {
   /** @type {CallTable<Promise<void>>} */
   #calls = new CallTable();
   #callBytes = 0;
+  #writeCount = 0; // of all calls so far that may have written
   /** @type {Map<number, Deposit>} */
   #deposits = new Map(); // see guest-deposits.js; they are kept as text, whose size the limit bounds
   #depositBytes = 0;
@@ -167,7 +169,7 @@ class Session {
         if (type === 'deposit') {
           this.#addDeposit(id, text);
         } else {
-          this.#request(message, Buffer.byteLength(text));
+          this.#request(message, text);
         }
       }
     } catch (error) {
@@ -194,7 +196,7 @@ class Session {
    */
   async #runDeposit({ text, receivedAt }) {
     const { request } = JSON.parse(text);
-    const timeout = Math.floor(receivedAt + (check.timeout(request.timeout) || this.#project.timeout) - now());
+    const timeout = this.#timeLeft(request, receivedAt);
     if (timeout > 0) {
       await this.#run({ ...request, timeout });
     }
@@ -238,12 +240,12 @@ class Session {
 
   /**
    * @param {Message} message
-   * @param {number} bytes
+   * @param {string} text
    */
-  #request(message, bytes) {
+  #request(message, text) {
     try {
       if (message.type === 'command' || message.type === 'transaction') {
-        this.#call(message, bytes);
+        this.#call(message, text);
       } else if (message.type === 'watch') {
         this.#watch(message);
       } else if (message.type === 'track') {
@@ -269,10 +271,11 @@ class Session {
 
   /**
    * @param {Message} message
-   * @param {number} bytes
+   * @param {string} text
    */
-  #call(message, bytes) {
+  #call(message, text) {
     const { id } = message;
+    const bytes = Buffer.byteLength(text);
     const { maxCalls, maxMessageBytes } = this.#limits;
     if (this.#calls.size >= maxCalls || this.#callBytes + bytes > maxMessageBytes) {
       throw busy(this.#calls.size >= maxCalls ? 'maxCalls' : 'maxMessageBytes');
@@ -283,13 +286,47 @@ class Session {
       this.#calls.take(id);
       this.#callBytes -= bytes;
     };
-    this.#calls.add(id, reply.then((/** @type {unknown} */ value) => {
+    const succeed = (/** @type {unknown} */ value) => {
       release();
       this.#sendResult(id, value);
-    }, (/** @type {unknown} */ error) => {
+    };
+    const fail = (/** @type {unknown} */ error) => {
       release();
       this.#sendError(id, error);
-    }));
+    };
+    if (isRead(message)) {
+      const read = { text, receivedAt: now(), writeCount: this.#writeCount };
+      this.#calls.add(id, reply.then(succeed, (/** @type {unknown} */ error) => this.#repeatRead(read, error).then(succeed, fail)));
+    } else {
+      this.#writeCount++;
+      this.#calls.add(id, reply.then(succeed, fail));
+    }
+  }
+
+  /**
+   * A read fails early with TIMEOUT if its reply was lost and a later write of the handle has changed its result. Unless that
+   * write may be this guest's own, the newer value is a correct answer.
+   * @param {{ text: string, receivedAt: number, writeCount: number }} read
+   * @param {unknown} error
+   */
+  async #repeatRead({ text, receivedAt, writeCount }, error) {
+    if (!(error instanceof KvError) || error.code !== 'TIMEOUT' || writeCount !== this.#writeCount || this.#isClosed) {
+      throw error;
+    }
+    const request = JSON.parse(text);
+    const timeout = this.#timeLeft(request, receivedAt);
+    if (timeout < REPEAT_MIN_MS) {
+      throw error;
+    }
+    return this.#run({ ...request, timeout });
+  }
+
+  /**
+   * @param {Message} request
+   * @param {number} receivedAt
+   */
+  #timeLeft({ timeout }, receivedAt) {
+    return Math.floor(receivedAt + (check.timeout(timeout) || this.#project.timeout) - now());
   }
 
   /**

@@ -1,5 +1,6 @@
 // The calls of one handle on one key take effect in order, on every transport.
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -388,13 +389,45 @@ test('a read whose reply is too large does not return the value of a later write
   assert.deepEqual(await Promise.all(calls), [true, 'TOO_BIG', undefined]);
 });
 
-test('a read whose result was lost and not kept does not return the value of a later write', async () => {
+// Returns a kv with a large value, which loses the reply to the first request that writes 'later'.
+async function lossyHandle() {
   let losses = 0;
   const { kv } = await spiedStore(async (body, send) => {
     const response = await send();
     return body.includes('later') && losses++ === 0 ? response.arrayBuffer().then(() => Promise.reject(new Error('lost'))) : response;
   });
   await kv.set('key', LARGE);
+  return kv;
+}
+
+// Its messages arrive at once, so the calls of several guests share a request.
+function promptGuest(kv) {
+  const [near, far] = [new EventEmitter(), new EventEmitter()];
+  const port = (own, other) => Object.assign(own, { postMessage: (message) => other.emit('message', message) });
+  serveKv(kv, port(near, far));
+  return connectGuest(port(far, near));
+}
+
+test('a lost reply fails a read of a guest only if that guest has written since', async () => {
+  const reads = [
+    (kv) => kv.get('key'), (kv) => kv.getMany(['key', 'other']).then(([value]) => value),
+    (kv) => kv.getVersioned('key').then(({ value }) => value), (kv) => kv.command(['GETRANGE', 'key', 0, -1]).then(JSON.parse),
+  ];
+  const writes = [(kv) => kv.set('key', 'later'), (kv) => kv.setMany({ key: 'later' }), (kv) => kv.atomic().set('key', 'later').commit()];
+  for (const [i, read] of reads.entries()) {
+    for (const isOwnWrite of [false, true]) {
+      const kv = await lossyHandle();
+      const [reader, writer] = [await promptGuest(kv), await promptGuest(kv)];
+      const first = writer.expire('key', 100000);
+      const results = times(12, () => read(reader).then((value) => value.length, ({ code }) => code));
+      await Promise.all([first, writes[i % writes.length](isOwnWrite ? reader : writer)]);
+      assert.deepEqual(new Set(await Promise.all(results)), new Set([LARGE.length, isOwnWrite ? 'TIMEOUT' : 'later'.length]), String(read));
+    }
+  }
+});
+
+test('a read whose result was lost and not kept does not return the value of a later write', async () => {
+  const kv = await lossyHandle();
   const first = kv.expire('key', 100000);
   const reads = times(12, () => kv.get('key').then((value) => value.length, ({ code }) => code));
   await Promise.all([first, kv.set('key', 'later')]);
