@@ -230,7 +230,7 @@ class HttpTest(ClusterTest):
     def test_a_slow_import_does_not_block_health_checks(self):
         node = self.start_cluster(1, shards=1)[1]
         # The conversion rescans the text at each of 500 levels, so it needs many time slices.
-        value = b'{"type":"string","value":"%s"}' % (b"x" * 2**22)
+        value = b'{"type":"string","value":"%s"}' % (b"x" * (15 * 2**20))
         value = b'{"type":"json_array","value":[' * 500 + value + b"]}" * 500
         body = b'{"key":[{"type":"string","value":"k"}],"value":%s,"versionstamp":"1"}\n' % value
         head = b"POST /api/v1/import?project=p&dry_run=1 HTTP/1.1\r\n" + HOST + MARK
