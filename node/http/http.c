@@ -50,7 +50,7 @@ void http_set_credentials(struct http *http, const struct credentials *credentia
 }
 
 static void http_free(struct http *http) {
-    ASSERT(http->memory.client_bytes == 0);
+    ASSERT(http->memory.client_bytes == 0 && http->n_bulk + http->n_extra_bulk == 0);
     pthread_mutex_destroy(&http->memory_mutex);
     pthread_mutex_destroy(&http->mutex);
     mem_free(http->logins);

@@ -649,8 +649,7 @@ void api_handle_request(struct exchange *exchange) {
         exchange->may_cache_login = route->is_data_path;
         exchange->is_connection_exempt = route->is_connection_exempt;
         if (is_allowed && api_check_login_early(exchange) && join_share_of_query(exchange) &&
-            api_parse_params(exchange) &&
-            (route->is_data_path || http_take_bulk_permit(exchange))) {
+            api_parse_params(exchange) && (route->is_data_path || http_take_bulk_slot(exchange))) {
             set_success_status(exchange);
             (void)route->handle(exchange);
         }

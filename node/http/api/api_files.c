@@ -155,17 +155,26 @@ static bool reserve_memory(struct import *import) {
     return wanted <= connection->held || http_reserve_memory(connection, wanted - connection->held);
 }
 
+static ssize_t reserve_and_read(struct import *import, void *buffer, size_t size) {
+    bool fits = reserve_memory(import);
+    ssize_t n = fits ? http_read_body(import->exchange, buffer, size) : -1;
+    import->is_out_of_memory = !fits || import->exchange->connection->is_evicted;
+    return n;
+}
+
 /* The parser's buffer, which holds a whole entry, and the table that detects conflicts count toward
- * the budget for request bodies. If both do not fit, the import continues without the table. */
+ * the budget for request bodies. If both do not fit, or another project needs their memory, the
+ * import continues without the table. */
 static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct import *import = data;
-    bool fits = reserve_memory(import);
-    if (!fits && import->importer.origins.memory_bytes > UNRESERVED_TABLE_BYTES) {
+    ssize_t n = reserve_and_read(import, buffer, size);
+    if (import->is_out_of_memory &&
+        import->importer.origins.memory_bytes > UNRESERVED_TABLE_BYTES) {
         origins_give_up(&import->importer.origins);
-        fits = reserve_memory(import);
+        import->exchange->connection->is_evicted = false;
+        n = reserve_and_read(import, buffer, size);
     }
-    import->is_out_of_memory = !fits;
-    return fits ? http_read_body(import->exchange, buffer, size) : -1;
+    return n;
 }
 
 /* A failed import may have requests in flight, so it cannot count the evictions. */

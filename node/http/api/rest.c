@@ -159,10 +159,11 @@ static bool send_commands(struct rest *rest) {
 
 static bool wait_while_signed_in(const struct exchange *exchange) {
     if (exchange->pass.until_s == 0) {
-        return fiber_wait(UINT64_MAX);
+        return http_wait_evictably(exchange->connection, UINT64_MAX);
     }
     uint64_t due_ms = clock_coarse_ms() + SESSION_CHECK_MS;
-    bool is_canceled = !fiber_wait(due_ms) && clock_coarse_ms() < due_ms;
+    bool is_canceled =
+        !http_wait_evictably(exchange->connection, due_ms) && clock_coarse_ms() < due_ms;
     return !is_canceled && !api_session_has_ended(exchange);
 }
 

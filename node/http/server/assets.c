@@ -71,7 +71,7 @@ void asset_answer(struct exchange *exchange, const struct asset_entry *asset) {
         reply->status = 304;
     } else if (!http_accepts_gzip(request->accept_encoding)) {
         http_reply_text(exchange, 406, "these files are compressed: send Accept-Encoding: gzip");
-    } else if (http_take_bulk_permit(exchange)) {
+    } else if (http_take_bulk_slot(exchange)) {
         reply->status = 200;
         reply->type = type_of(slice_of(asset->name));
         reply->is_gzip = true;

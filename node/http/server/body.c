@@ -12,10 +12,23 @@ static bool refuse(struct exchange *exchange, unsigned status, const char *code,
     return false;
 }
 
-static bool hold(struct exchange *exchange, uint64_t size) {
-    return http_reserve_memory(exchange->connection, size) ||
-           refuse(exchange, 429, "BUSY",
+static bool refuse_for_memory(struct exchange *exchange) {
+    return refuse(exchange, 429, "BUSY",
                   "memory limit for request bodies reached; try again later");
+}
+
+static bool hold(struct exchange *exchange, uint64_t size) {
+    return http_reserve_memory(exchange->connection, size) || refuse_for_memory(exchange);
+}
+
+static bool refuse_incomplete(struct exchange *exchange) {
+    if (exchange->connection->is_evicted) {
+        return refuse_for_memory(exchange);
+    }
+    return refuse(exchange, 400, "ERR",
+                  exchange->gunzip != NULL
+                      ? "the request body is not valid gzip or is truncated, or it timed out"
+                      : "the request body is malformed or truncated, or it timed out");
 }
 
 static bool is_complete(const struct exchange *exchange) {
@@ -37,7 +50,8 @@ static bool receive_raw(struct exchange *exchange, struct buffer *out, uint64_t 
             return true;
         }
         http_socket_read(socket);
-        if (socket->has_ended || socket->is_broken || !fiber_wait(until_ms)) {
+        if (socket->has_ended || socket->is_broken ||
+            !http_wait_evictably(exchange->connection, until_ms)) {
             return false;
         }
     }
@@ -147,11 +161,7 @@ bool http_take_body(struct exchange *exchange, uint64_t max) {
     for (size_t before = SIZE_MAX; received->size != before;) {
         before = received->size;
         if (!receive_more(exchange, until_ms + received->size * 1000 / RATE_MIN)) {
-            return refuse(
-                exchange, 400, "ERR",
-                exchange->gunzip != NULL
-                    ? "the request body is not valid gzip or is truncated, or it timed out"
-                    : "the request body is malformed or truncated, or it timed out");
+            return refuse_incomplete(exchange);
         }
         if (!admit_size(exchange, received->size, max, &held)) {
             return false;

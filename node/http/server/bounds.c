@@ -9,8 +9,6 @@ enum {
     /* A fiber takes two of the 65,530 memory mappings that Linux allows by default. */
     REQUESTS_MAX = 10000,
     STREAMS_MAX = 10000,
-    BULK_REQUESTS = 64, /* each may use several megabytes */
-    SHARE_BULK_REQUESTS = 48,
     CONCURRENT_SCRAPES_MAX = 64,
     SESSIONS_PER_CALLER = 1024,
     MEMORY_BUDGET_MIN = 16 * 1024 * 1024
@@ -22,7 +20,7 @@ void http_limits_init(struct http *http, const struct config *config) {
     /* A full share leaves room for another project's largest value or batch of keys. */
     http->reserved_bytes_max =
         http->project_reserved_max + MEMORY_BUDGET_MIN / 2 + 2 * config->max_value;
-    semaphore_init(&http->bulk_requests, BULK_REQUESTS);
+    list_init(&http->bulk_turns);
     semaphore_init(&http->scrapes, CONCURRENT_SCRAPES_MAX);
     semaphore_init(&http->searches, 1);
     /* A burst from one caller queues here, before it exceeds its fair share of max_connections. */
@@ -34,7 +32,9 @@ void http_limits_init(struct http *http, const struct config *config) {
     /* One credential may serve many projects, so none of them gets all of its sessions. */
     for (unsigned i = 0; i < HTTP_PROJECT_BUCKETS; i++) {
         semaphore_init(&http->shares[i].sessions, sessions - sessions / 4);
-        semaphore_init(&http->shares[i].bulk_requests, SHARE_BULK_REQUESTS);
+        semaphore_init(&http->shares[i].bulk_queue, 0);
+        list_init(&http->shares[i].bulk_turn);
+        list_init(&http->shares[i].evictable);
     }
 }
 
@@ -68,16 +68,22 @@ static void set_reserved_bytes(struct http_connection *connection, uint64_t size
 }
 
 bool http_reserve_memory(struct http_connection *connection, uint64_t size) {
-    const struct http *http = connection->http;
-    bool fits = size <= http->reserved_bytes_max - http->held &&
-                size <= http->project_reserved_max - http->shares[connection->share].held &&
-                (size == 0 || !http_memory_is_frozen(connection, size));
+    struct http *http = connection->http;
+    uint64_t own = http->shares[connection->share].held;
+    uint64_t unused = http->reserved_bytes_max - http->held;
+    bool fits = size <= http->project_reserved_max - own &&
+                (size == 0 || !http_memory_is_frozen(connection, size)) &&
+                (size <= unused || http_evict(http, size - unused, own + size));
     set_reserved_bytes(connection, fits ? connection->held + size : 0);
     return fits;
 }
 
-void http_release(struct http_connection *connection) {
+void http_release_memory(struct http_connection *connection) {
     set_reserved_bytes(connection, 0);
+}
+
+void http_release(struct http_connection *connection) {
+    http_release_memory(connection);
     set_work(connection, HTTP_WORK_NONE);
     connection->share = 0;
 }
@@ -102,11 +108,16 @@ bool http_begin_request(struct exchange *exchange) {
     return true;
 }
 
+bool http_wait_in_queue(struct exchange *exchange, struct semaphore *semaphore) {
+    return semaphore_acquire(semaphore, HTTP_QUEUE_TIMEOUT_MS) ||
+           refuse_busy(exchange,
+                       "too many concurrent requests: this one was queued for 10 s; try again");
+}
+
 static bool acquire(struct exchange *exchange, struct semaphore *from, struct semaphore **permit) {
     ASSERT(*permit == NULL);
-    if (!semaphore_acquire(from, HTTP_QUEUE_TIMEOUT_MS)) {
-        return refuse_busy(exchange,
-                           "too many concurrent requests: this one was queued for 10 s; try again");
+    if (!http_wait_in_queue(exchange, from)) {
+        return false;
     }
     *permit = from;
     return true;
@@ -174,13 +185,6 @@ bool http_charge_to_project(struct exchange *exchange, struct slice project) {
            refuse_busy(exchange, "memory limit for long headers reached; try again later");
 }
 
-bool http_take_bulk_permit(struct exchange *exchange) {
-    struct http *http = exchange->http;
-    struct http_project_share *share = &http->shares[exchange->connection->share];
-    return acquire(exchange, &share->bulk_requests, &exchange->share_permit) &&
-           http_take_permit(exchange, &http->bulk_requests);
-}
-
 bool http_open_link(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct slice caller = exchange->login.size > 0 ? buffer_slice(&exchange->login)
@@ -215,7 +219,7 @@ bool http_become_stream(struct exchange *exchange) {
     release(&exchange->permit);
     release(&exchange->caller_permit);
     release(&exchange->session_permit);
-    release(&exchange->share_permit);
+    http_release_bulk_slot(exchange);
     /* A stream may last for days, and of its request only the headers are still in memory. */
     struct http_connection *connection = exchange->connection;
     size_t head_size = http_parser_head_size(connection->parser);
@@ -229,7 +233,8 @@ bool http_become_stream(struct exchange *exchange) {
 void http_end_request(struct exchange *exchange) {
     http_close_link(exchange);
     release(&exchange->permit);
-    release(&exchange->share_permit);
+    http_release_bulk_slot(exchange);
     http_release(exchange->connection);
+    exchange->connection->is_evicted = false;
     http_memory_set_owner(exchange->connection, (struct slice){0});
 }

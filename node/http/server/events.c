@@ -31,7 +31,8 @@ bool http_await_event(struct exchange *exchange, uint64_t until_ms, struct slice
         if (now_ms >= due_ms) {
             sent_ms = now_ms;
             (void)http_stream(exchange, slice_of(":\n\n"));
-        } else if (!fiber_wait(due_ms) && clock_coarse_ms() < due_ms) {
+        } else if (!http_wait_evictably(exchange->connection, due_ms) &&
+                   clock_coarse_ms() < due_ms) {
             return false; /* the wait was canceled */
         }
     }

@@ -35,8 +35,11 @@ struct http_project_share {
     uint64_t held;
     unsigned n_requests;
     unsigned n_streams;
+    unsigned n_bulk;
     struct semaphore sessions;
-    struct semaphore bulk_requests;
+    struct semaphore bulk_queue; /* It has no permits; bulk_slots.c wakes each waiter. */
+    struct list_node bulk_turn;  /* in http->bulk_turns while bulk_queue has waiters */
+    struct list_node evictable;  /* of connections; see eviction.c */
 };
 
 struct exchange;
@@ -72,7 +75,9 @@ struct http {
     unsigned n_requests;
     unsigned n_streams;
     uint64_t held;
-    struct semaphore bulk_requests;
+    unsigned n_bulk;
+    unsigned n_extra_bulk;       /* those beyond the first of each share */
+    struct list_node bulk_turns; /* of shares */
     struct semaphore scrapes;
     struct semaphore searches;
     struct semaphore callers[HTTP_CALLER_BUCKETS];
@@ -112,8 +117,10 @@ struct http_connection {
     struct fiber *fiber;        /* NULL until the headers are complete */
     uint64_t until_ms;          /* when to close a connection that has no fiber */
     enum http_work work;
-    uint64_t held;  /* its part of http->held */
-    unsigned share; /* an index into http->shares; 0 while the request has no project */
+    uint64_t held;              /* its part of http->held */
+    unsigned share;             /* an index into http->shares; 0 while the request has no project */
+    struct list_node evictable; /* in its share's list during http_wait_evictably() */
+    bool is_evicted;            /* The request has lost its reservation. */
     struct memory_account *account; /* in http->memory */
     uint64_t charged_bytes;
     uint64_t response_bytes; /* the part of it for a response that waits for the client */
@@ -129,7 +136,7 @@ struct exchange {
     bool is_rest;
     struct semaphore *permit;
     struct semaphore *caller_permit;
-    struct semaphore *share_permit;
+    struct http_project_share *bulk_share; /* NULL unless the request has a bulk slot */
     struct semaphore *session_permit;
 
     const struct api_route *route; /* NULL outside /api/ */
@@ -184,22 +191,39 @@ void http_limits_init(struct http *http, const struct config *config);
  * earlier reservations are released at once, so that requests that grow together do not all fail.
  */
 bool http_reserve_memory(struct http_connection *connection, uint64_t size);
+void http_release_memory(struct http_connection *connection);
 /* Releases the request's memory reservation, and stops counting it as a concurrent request. */
 void http_release(struct http_connection *connection);
 /* Admits a request other than a health check or a scrape. */
 bool http_begin_request(struct exchange *exchange);
+/* Waits for a permit, which the caller has to release. */
+bool http_wait_in_queue(struct exchange *exchange, struct semaphore *semaphore);
 /* Waits for a permit, which the request keeps until http_end_request(). */
 bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore);
 /* Charges the request to the share of a project, whose name is empty if there is none. */
 bool http_charge_to_project(struct exchange *exchange, struct slice project);
-/* Waits until both the request's share and the node have room for another bulk request. */
-bool http_take_bulk_permit(struct exchange *exchange);
 /* Opens exchange->link as exchange->pass.who. */
 bool http_open_link(struct exchange *exchange);
 void http_close_link(struct exchange *exchange);
 /* Exempts a long-lived event stream from the limits on requests. */
 bool http_become_stream(struct exchange *exchange);
 void http_end_request(struct exchange *exchange);
+
+/* --- bulk_slots.c --- */
+
+/* Waits for a slot, which the request keeps until http_end_request(). Otherwise it writes the
+ * refusal and returns false. */
+bool http_take_bulk_slot(struct exchange *exchange);
+/* Does nothing if the request has no slot. */
+void http_release_bulk_slot(struct exchange *exchange);
+
+/* --- eviction.c --- */
+
+/* Like fiber_wait(), for a wait that the client can prolong. It also fails after an eviction. */
+bool http_wait_evictably(struct http_connection *connection, uint64_t until_ms);
+/* Frees `missing_bytes` of the reserved memory, at the expense of projects that hold more than both
+ * an equal part and `own_bytes`. Evicts nothing and returns false if they cannot give that much. */
+bool http_evict(struct http *http, uint64_t missing_bytes, uint64_t own_bytes);
 
 /* --- memory.c --- */
 

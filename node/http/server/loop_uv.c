@@ -152,6 +152,7 @@ static void on_connection(void *data) {
     struct http_connection *connection = mem_zalloc(1, sizeof *connection);
     uv_tcp_t *tcp = &connection->socket.tcp;
     connection->http = loop->http;
+    list_init(&connection->evictable);
     connection->socket.owner = &loop->sockets;
     connection->until_ms = clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS;
     int result = uv_tcp_init(&loop->uv, tcp);

@@ -117,7 +117,7 @@ static bool send_all(struct exchange *exchange, struct slice bytes) {
         uint64_t until_ms = clock_coarse_ms() + SEND_MS;
         while (socket->n_writes > 0 && !socket->is_broken) {
             has_waited = true;
-            if (!charge(exchange, held) || !fiber_wait(until_ms)) {
+            if (!charge(exchange, held) || !http_wait_evictably(exchange->connection, until_ms)) {
                 socket->is_broken = true;
             }
         }

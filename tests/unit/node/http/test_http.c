@@ -269,6 +269,24 @@ TEST(who_finds_no_room_makes_some) {
     http_memory_release(&other);
 }
 
+TEST(a_modest_project_is_not_evicted_in_place_of_the_largest) {
+    struct http http = {.reserved_bytes_max = 100, .project_reserved_max = 100};
+    struct http_connection connections[] = {
+        {.http = &http, .share = 1}, {.http = &http, .share = 2}, {.http = &http, .share = 3}};
+    struct http_connection *largest = connections, *modest = largest + 1, *newest = largest + 2;
+    for (unsigned i = 0; i < HTTP_PROJECT_BUCKETS; i++) {
+        list_init(&http.shares[i].evictable);
+    }
+    assert_true(http_reserve_memory(largest, 90));
+    assert_true(http_reserve_memory(modest, 10));
+    list_push(&http.shares[modest->share].evictable, &modest->evictable);
+    assert_false(http_reserve_memory(newest, 1));
+    assert_int_equal(modest->held, 10);
+    for (struct http_connection *each = largest; each <= newest; each++) {
+        http_memory_release(each);
+    }
+}
+
 struct contender {
     struct semaphore *semaphore;
     enum { QUEUED, ADMITTED, REFUSED } state;

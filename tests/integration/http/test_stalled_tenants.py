@@ -1,0 +1,152 @@
+"""Projects that leave HTTP requests unfinished do not keep another project from being served."""
+
+import base64
+import itertools
+import select
+import socket
+
+from harness.case import ClusterTest, asan
+from harness.fixtures.api import Api
+from harness.fixtures.archive import metric
+from harness.wait import wait_for
+
+MIB = 1 << 20
+GREEDY = ["a", "b", "c", "d", "e"]  # Together they exceed the per-project limits of a node.
+FILE = b'{"k": "v"}'
+LONG_HEADER = f"X-Padding: {'x' * 200_000}\r\n"
+
+
+class StalledTenantsTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        cluster = self.make_cluster(1, shards=1, max_value=MIB)
+        cluster.require_authentication()
+        cluster.start()
+        self.node = cluster[1]
+        self.admin = Api(self.node, login=("admin", cluster.admin_secret))
+        self.tokens = {
+            name: self.node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
+            for name in [*GREEDY, "quiet"]
+        }
+
+    def api(self, project):
+        return Api(self.node, login=(project, self.tokens[project]))
+
+    def begin(self, project, request, length=0, sent=b"", headers=""):
+        """Sends the head of a request and the given part of its body."""
+        login = f"{project}:{self.tokens[project]}"
+        basic = base64.b64encode(login.encode()).decode()
+        login = f"Basic {basic}" if " /api/" in request else f"Bearer {login}"
+        client = socket.socket()
+        self.addCleanup(client.close)
+        client.settimeout(30)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        client.connect(("127.0.0.1", self.node.http_port))
+        head = f"{request} HTTP/1.1\r\nHost: localhost\r\nX-Invoke-KV: 1\r\n{headers}"
+        head += f"Authorization: {login}\r\nContent-Length: {length}\r\n\r\n"
+        client.sendall(head.encode() + sent)
+        return client
+
+    def fill_memory(self):
+        """Starts ever smaller uploads in each project until it is refused. Returns the others."""
+        accepted = b"HTTP/1.1 100 Continue\r\n\r\n"
+        clients = []
+        for project, size in itertools.product(GREEDY, (MIB, MIB // 8, MIB // 60)):
+            while True:
+                client = self.begin(project, "PUT /set/k", size, headers="Expect: 100-continue\r\n")
+                if client.recv(len(accepted)) != accepted:
+                    break
+                clients.append(client)
+        return clients
+
+    def assert_others_are_served(self):
+        quiet = self.api("quiet")
+        bearer = {"Authorization": f"Bearer quiet:{self.tokens['quiet']}"}
+        for api, method, path, body, headers in (
+            (quiet, "POST", "/set/k", "v" * 20_000, bearer),
+            (quiet, "PUT", "/api/v1/value?key=k", "v" * MIB, None),
+            (quiet, "POST", "/api/v1/import", FILE, None),
+            (quiet, "GET", "/api/v1/keys", None, None),
+            (quiet, "GET", "/api/v1/export", None, None),
+            (self.admin, "GET", "/api/v1/cluster", None, None),
+            (Api(self.node), "GET", "/", None, {"Accept-Encoding": "gzip"}),
+        ):
+            status, _, answer = api.raw(method, path, body, headers)
+            self.assertEqual(status, 200, (path, answer[:200]))
+
+    def assert_some_are_answered(self, clients, status):
+        def answered():
+            poller = select.poll()
+            for client in clients:
+                poller.register(client, select.POLLIN)
+            return {fd for fd, _ in poller.poll(0)}
+
+        ready = wait_for(answered, "an answer")
+        starts = {client.recv(12) for client in clients if client.fileno() in ready}
+        self.assertEqual(starts, {b"HTTP/1.1 %d" % status})
+
+    @asan
+    def test_imports_that_hold_slots(self):
+        clients = [
+            self.begin(project, "POST /api/v1/import", len(FILE), FILE[:-1])
+            for project in GREEDY
+            for _ in range(50)
+        ]
+        self.assert_others_are_served()
+        for client in clients:
+            client.sendall(FILE[-1:])
+        self.assertEqual({client.recv(12) for client in clients}, {b"HTTP/1.1 200"})
+
+    @asan
+    def test_uploads_that_hold_memory(self):
+        clients = self.fill_memory()
+        self.assert_others_are_served()
+        self.assert_some_are_answered(clients, 429)
+
+    @asan
+    def test_imports_that_hold_memory(self):
+        part = b'{"k": "' + b"v" * (5 * MIB)
+        clients = [self.begin(name, "POST /api/v1/import", 9 * MIB, part) for name in "aaabbb"]
+        self.fill_memory()
+        self.assert_others_are_served()
+        self.assert_some_are_answered(clients, 429)
+
+    def test_an_evicted_import_continues_without_its_check_for_conflicts(self):
+        text = b"".join(b'{"key":["user",%d],"value":1}\n' % i for i in range(70_000))
+        client = self.begin("a", "POST /api/v1/import?dry_run=1", len(text), text[:-1])
+        held = 'invokekv_memory_bytes{kind="http"}'
+        wait_for(lambda: metric(self.node, held) > 3 * MIB // 2, "the table of the check to grow")
+        self.fill_memory()
+        self.assertEqual(self.api("quiet").raw("PUT", "/api/v1/value?key=k", "v" * MIB)[0], 200)
+        client.sendall(text[-1:])
+        self.assertEqual(client.recv(12), b"HTTP/1.1 200")
+
+    def test_unread_responses_that_hold_memory(self):
+        # The response must exceed the largest send buffer, which Linux limits to 4 MiB by default.
+        body = b"[" + b",".join([b'["GET", "k"]'] * 6) + b"]"
+        for project in "ab":
+            self.assertEqual(self.api(project).raw("PUT", "/api/v1/value?key=k", "v" * MIB)[0], 200)
+        for project in "a" * 11 + "b" * 5:
+            client = self.begin(project, "POST /pipeline", 2 * MIB, body.ljust(2 * MIB))
+            self.assertEqual(client.recv(12), b"HTTP/1.1 200")
+        self.assert_others_are_served()
+
+    def test_event_streams_that_hold_memory(self):
+        for project in "a" * 110 + "b" * 55:
+            client = self.begin(project, "POST /subscribe/news", headers=LONG_HEADER)
+            self.assertEqual(client.recv(12), b"HTTP/1.1 200")
+        self.assert_others_are_served()
+
+    def test_blocking_commands_that_hold_memory(self):
+        clients = []
+
+        def all_are_blocked():
+            return int(self.node.info("clients")["blocked_clients"]) == len(clients)
+
+        # A request reserves somewhat more until it blocks, so not all of them fit at once.
+        for project in "a" * 10 + "b" * 5:
+            for _ in range(11):
+                clients.append(self.begin(project, "GET /blpop/jobs/0", headers=LONG_HEADER))
+            wait_for(all_are_blocked, "the commands to block")
+        self.assert_others_are_served()
+        self.assert_some_are_answered(clients, 503)
