@@ -775,26 +775,41 @@ static void check_ca(struct evaluation *evaluation, const struct node_info *node
 
 /* If the date is that of a CA, the cause selects its advice, because a new certificate would not
  * help. */
-static void check_certificate(struct evaluation *evaluation, const struct node_info *node,
-                              const char *use, uint64_t until_s) {
+static void check_expiring(struct evaluation *evaluation, const struct node_info *node,
+                           const char *use, uint64_t until_s) {
     uint64_t now_s = evaluation->cluster->now_s;
-    bool is_of_ca = until_s == node->ca_expiry_s;
     if (until_s > now_s && until_s <= now_s + CERTIFICATE_WARNING_S) {
         REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
-               .seconds = until_s - now_s, .cause = is_of_ca ? REASON_CA_EXPIRING : REASON_NONE);
-    } else if (until_s > 0 && until_s <= now_s) {
-        REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use,
-               .cause = is_of_ca ? REASON_CA_EXPIRED : REASON_NONE);
+               .seconds = until_s - now_s,
+               .cause = until_s == node->ca_expiry_s ? REASON_CA_EXPIRING : REASON_NONE);
     }
 }
 
-static void check_certificates(struct evaluation *evaluation) {
+static void check_expiring_certificates(struct evaluation *evaluation) {
     for (unsigned i = 0; i < evaluation->cluster->n_nodes; i++) {
         const struct node_info *node = &evaluation->cluster->nodes[i];
         check_ca(evaluation, node);
-        check_certificate(evaluation, node, "clients", node->clients_certificate_s);
-        check_certificate(evaluation, node, "nodes", node->peers_certificate_s);
+        check_expiring(evaluation, node, "clients", node->clients_certificate_s);
+        check_expiring(evaluation, node, "nodes", node->peers_certificate_s);
     }
+}
+
+/* `health_of_ca` applies if the date is that of a CA. */
+static void check_expired(struct evaluation *evaluation, const struct node_info *node,
+                          const char *use, uint64_t until_s, enum health health_of_ca) {
+    bool is_of_ca = until_s == node->ca_expiry_s;
+    if (until_s > 0 && until_s <= evaluation->cluster->now_s) {
+        REPORT(evaluation, is_of_ca ? health_of_ca : HEALTH_DEGRADED, REASON_CERTIFICATE_EXPIRED,
+               .node = node->id, .name = use, .cause = is_of_ca ? REASON_CA_EXPIRED : REASON_NONE);
+    }
+}
+
+/* This also blocks maintenance, because such a node cannot start again, and a node that restarts
+ * cannot connect to it. Clients, however, may trust a newer copy of a CA than the node has. */
+static void check_expired_certificates(struct evaluation *evaluation,
+                                       const struct node_info *node) {
+    check_expired(evaluation, node, "clients", node->clients_certificate_s, HEALTH_GOOD);
+    check_expired(evaluation, node, "nodes", node->peers_certificate_s, HEALTH_DEGRADED);
 }
 
 /* --- clocks ----------------------------------------------------------------------------------- */
@@ -894,6 +909,7 @@ static enum health evaluate(const struct cluster_info *cluster,
             check_corrupt_replicas(&evaluation, node);
             check_halted_replicas(&evaluation, node);
             check_crash_loop(&evaluation, node);
+            check_expired_certificates(&evaluation, node);
         } else if (!criteria->is_for_maintenance) {
             REPORT(&evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }
@@ -913,7 +929,7 @@ static enum health evaluate(const struct cluster_info *cluster,
         check_zones(&evaluation);
         check_split(&evaluation);
         check_backups(&evaluation);
-        check_certificates(&evaluation);
+        check_expiring_certificates(&evaluation);
         check_wall_clocks(&evaluation);
         check_clocks(&evaluation);
     }

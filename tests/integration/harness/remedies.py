@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import subprocess
 import unittest
 from typing import Any
 
@@ -25,6 +27,22 @@ def _reported(cluster: Cluster) -> set[str]:
     return codes
 
 
+def _check_restarts(test: unittest.TestCase, cluster: Cluster) -> None:
+    """A rolling restart relies on `--wait-healthy`, so it must fail if a node would not return."""
+    for node in cluster.running():
+        check = subprocess.run(
+            [*node.command_line(node.binary or Options.binary), "--check-config"],
+            env={**os.environ, **node.environment},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if check.returncode != 0:
+            wait = ("cluster", "status", "--wait-healthy", "--within", "1ms")
+            code = invoke_kv(cluster.running(), *wait)[0]
+            test.assertIn(code, (1, 4), f"healthy, although {node} cannot start: {check.stderr}")
+
+
 def expect_remedy(test: unittest.TestCase, cluster: Cluster, *codes: str) -> None:
     """Waits until the problems are reported. The test fails unless it ends without any problem."""
     missing = set(codes)
@@ -41,4 +59,5 @@ def expect_remedy(test: unittest.TestCase, cluster: Cluster, *codes: str) -> Non
         return True
 
     wait_for(are_reported, f"the problems {codes}", 60 * Options.slowdown(), 0.2)
+    _check_restarts(test, cluster)
     test.addCleanup(wait_for, is_healthy, f"the remedy of {codes}", 60 * Options.slowdown(), 0.2)

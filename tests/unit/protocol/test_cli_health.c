@@ -203,11 +203,29 @@ TEST_WITH(a_split_under_way, setup, NULL) {
 TEST_WITH(certificates, setup, NULL) {
     cluster.now_s = 1800000000;
     says(1, "clients_certificate_s:1801209601\r\npeers_certificate_s:1800864000\r\n");
-    says(2, "clients_certificate_s:1799999999\r\n");
     assert_health(HEALTH_GOOD, &health_for_status,
-                  "the certificate of node 1 for nodes expires in 10 days\n"
-                  "!the certificate of node 2 for clients has expired\n");
+                  "the certificate of node 1 for nodes expires in 10 days\n");
     assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+}
+
+TEST_WITH(a_node_that_could_not_start_again_blocks_maintenance, setup, NULL) {
+    static const char clients[] = "!the certificate of node 2 for clients has expired\n";
+    static const char peers[] = "!the certificate of node 2 for nodes has expired\n";
+    static const struct {
+        unsigned clients_s, peers_s, ca_s;
+        enum health health;
+        const char *problems;
+    } cases[] = {{101, 101, 101, HEALTH_GOOD, ""},      {100, 101, 0, HEALTH_DEGRADED, clients},
+                 {101, 100, 0, HEALTH_DEGRADED, peers}, {0, 100, 100, HEALTH_DEGRADED, peers},
+                 {100, 101, 100, HEALTH_GOOD, clients}, {101, 101, 100, HEALTH_GOOD, ""}};
+    cluster.now_s = 100;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        nodes[1].clients_certificate_s = cases[i].clients_s;
+        nodes[1].peers_certificate_s = cases[i].peers_s;
+        nodes[1].ca_expiry_s = cases[i].ca_s;
+        assert_health(cases[i].health, &health_for_maintenance, cases[i].problems);
+        assert_int_equal(cluster_health(&cluster, &health_for_status, NULL, NULL), cases[i].health);
+    }
 }
 
 TEST_WITH(authorities, setup, NULL) {
@@ -215,11 +233,10 @@ TEST_WITH(authorities, setup, NULL) {
     says(1, "peers_certificate_s:1807776001\r\nca_expiry_s:1807776001\r\n");
     says(2, "peers_certificate_s:1807776000\r\nca_expiry_s:1807776000\r\n");
     says(3, "peers_certificate_s:1800000000\r\nca_expiry_s:1800000000\r\n");
-    assert_health(HEALTH_GOOD, &health_for_status,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
+                  "!the certificate of node 3 for nodes has expired\n"
                   "a CA of node 2 expires in 90 days\n"
-                  "!a CA of node 3 has expired\n"
-                  "!the certificate of node 3 for nodes has expired\n");
-    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+                  "!a CA of node 3 has expired\n");
 }
 
 TEST_WITH(backups, setup, NULL) {
