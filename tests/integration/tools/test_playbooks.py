@@ -39,6 +39,13 @@ PLAY = """
         dest: "{{ inventory_dir }}/invoke-kvd.conf"
       vars:
         template: "{{ roles }}/invoke_kv/templates/invoke-kvd.conf.j2"
+    - ansible.builtin.copy:
+        content: "{{ lookup('ansible.builtin.template', template) }}"
+        dest: "{{ inventory_dir }}/{{ item.key }}.unit"
+      loop: "{{ machines | default({}) | dict2items }}"
+      vars:
+        invoke_kv_memory_kib: {stdout: "{{ item.value.mib * 1024 }}"}
+        template: "{{ roles }}/invoke_kv/templates/unit.conf.j2"
 """
 
 
@@ -110,6 +117,14 @@ class PlaybooksTest(unittest.TestCase):
         status, output = self._play("invoke_kv_replicas: 3", "invoke_kv_zone: 7")
         self.assertEqual(status, 0, output)
         self.assertIn("\nshards = 8\nreplicas = 3\nzone = 7\n", self._read("invoke-kvd.conf"))
+
+    def test_only_default_settings_get_a_memory_limit(self):
+        machines = "machines: {small: {mib: 980}, large: {mib: 3900}}"
+        for settings, limit in (("{}", "MemoryHigh=704M\n"), ("{max_value: 64MiB}", "")):
+            status, output = self._play(machines, f"invoke_kv_settings: {settings}")
+            self.assertEqual(status, 0, output)
+            self.assertEqual(self._read("small.unit").partition("[Service]\n")[2], limit)
+            self.assertEqual(self._read("large.unit").partition("[Service]\n")[2], "")
 
     def test_targets_are_what_their_name_says(self):
         path = os.path.join(self.directory, "targets.json")

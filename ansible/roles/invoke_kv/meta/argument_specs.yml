@@ -93,8 +93,8 @@ argument_specs:
         description: >-
           Additional settings for the systemd unit's [Service] section, such as MemoryMax. The server fits its memory
           settings to that limit, or else to the host's memory. It should have at least 1 GiB. On a host with
-          less than 2.5 GiB, MemoryHigh defaults to 320 MiB less than the host has, unless you set MemoryMax or
-          max_memory.
+          less than 2.5 GiB, MemoryHigh defaults to 320 MiB less than the host has, unless you set MemoryMax,
+          max_memory, max_memory_inflight, max_value, script_memory, shard_cache, log_cache or feed_history.
         type: dict
         default: {}
       invoke_kv_first_project:
