@@ -4,12 +4,11 @@ A test is named after its section, and fails unless it runs all of the section's
 
 import os
 import re
-import shlex
 import shutil
 import unittest
 from pathlib import Path
 
-from harness import runbook, walls
+from harness import runbook
 from harness.case import big, quick
 from harness.cli import NO, REFUSED
 from harness.cluster import Options
@@ -256,7 +255,8 @@ class Procedures:
     def test_a_node_is_short_of_memory(self):
         if Options.sanitizer():
             self.skipTest("sanitizers change the memory of a process")
-        cluster = self.begin(self.prepare(max_memory="128MiB", shard_cache="2MiB"))
+        caches = {"shard_cache": "2MiB", "feed_history": "1MiB"}
+        cluster = self.begin(self.prepare(max_memory="128MiB", **caches))
         hog = self.enterContext(Multiplexed(cluster[1].port))
         for _ in range(200):
             if cluster[1].info()["memory_pressure"] != "0":
@@ -366,9 +366,8 @@ class Procedures:
         shutil.copy(Path(certs, "ca.pem"), installed)
         self.begin(cluster)
         os.symlink(certs, Path(cluster[1].directory, "certs"))
-        backdate = shlex.join(walls.backdated(2))
-        expire = f'rm certs/ca.pem; CA_DAYS=1 {backdate} scripts/make-certs certs prod ""'
-        self.execute(1, f"{expire}; cp certs/ca.pem certs/installed.pem")
+        expire = "openssl x509 -in certs/ca.pem -key certs/ca.key -days 0 -out certs/installed.pem"
+        self.execute(1, f"{expire} && cp certs/installed.pem certs/ca.pem")
         self.execute(2, "systemctl restart invoke-kv")
         self.assertNotEqual(cluster[2].wait_exit(), 0)
         self.assertIn("expired", cluster[2].log_tail(1))

@@ -35,6 +35,7 @@ def _check_restarts(test: unittest.TestCase, cluster: Cluster) -> None:
             env={**os.environ, **node.environment},
             capture_output=True,
             text=True,
+            timeout=60 * Options.slowdown(),
             check=False,
         )
         if check.returncode != 0:
