@@ -794,22 +794,16 @@ static void check_expiring_certificates(struct evaluation *evaluation) {
     }
 }
 
-/* `health_of_ca` applies if the date is that of a CA. */
+/* A node whose own certificate has expired cannot start again, and a node that restarts cannot
+ * connect to it, so this also blocks maintenance. The date of a CA is only a warning, because it
+ * may be that of a previous copy, beside which the node has a renewed one. */
 static void check_expired(struct evaluation *evaluation, const struct node_info *node,
-                          const char *use, uint64_t until_s, enum health health_of_ca) {
+                          const char *use, uint64_t until_s) {
     bool is_of_ca = until_s == node->ca_expiry_s;
     if (until_s > 0 && until_s <= evaluation->cluster->now_s) {
-        REPORT(evaluation, is_of_ca ? health_of_ca : HEALTH_DEGRADED, REASON_CERTIFICATE_EXPIRED,
+        REPORT(evaluation, is_of_ca ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_CERTIFICATE_EXPIRED,
                .node = node->id, .name = use, .cause = is_of_ca ? REASON_CA_EXPIRED : REASON_NONE);
     }
-}
-
-/* This also blocks maintenance, because such a node cannot start again, and a node that restarts
- * cannot connect to it. Clients, however, may trust a newer copy of a CA than the node has. */
-static void check_expired_certificates(struct evaluation *evaluation,
-                                       const struct node_info *node) {
-    check_expired(evaluation, node, "clients", node->clients_certificate_s, HEALTH_GOOD);
-    check_expired(evaluation, node, "nodes", node->peers_certificate_s, HEALTH_DEGRADED);
 }
 
 /* --- clocks ----------------------------------------------------------------------------------- */
@@ -909,7 +903,8 @@ static enum health evaluate(const struct cluster_info *cluster,
             check_corrupt_replicas(&evaluation, node);
             check_halted_replicas(&evaluation, node);
             check_crash_loop(&evaluation, node);
-            check_expired_certificates(&evaluation, node);
+            check_expired(&evaluation, node, "clients", node->clients_certificate_s);
+            check_expired(&evaluation, node, "nodes", node->peers_certificate_s);
         } else if (!criteria->is_for_maintenance) {
             REPORT(&evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }

@@ -216,7 +216,7 @@ TEST_WITH(a_node_that_could_not_start_again_blocks_maintenance, setup, NULL) {
         enum health health;
         const char *problems;
     } cases[] = {{101, 101, 101, HEALTH_GOOD, ""},      {100, 101, 0, HEALTH_DEGRADED, clients},
-                 {101, 100, 0, HEALTH_DEGRADED, peers}, {0, 100, 100, HEALTH_DEGRADED, peers},
+                 {101, 100, 0, HEALTH_DEGRADED, peers}, {0, 100, 100, HEALTH_GOOD, peers},
                  {100, 101, 100, HEALTH_GOOD, clients}, {101, 101, 100, HEALTH_GOOD, ""}};
     cluster.now_s = 100;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -233,7 +233,7 @@ TEST_WITH(authorities, setup, NULL) {
     says(1, "peers_certificate_s:1807776001\r\nca_expiry_s:1807776001\r\n");
     says(2, "peers_certificate_s:1807776000\r\nca_expiry_s:1807776000\r\n");
     says(3, "peers_certificate_s:1800000000\r\nca_expiry_s:1800000000\r\n");
-    assert_health(HEALTH_DEGRADED, &health_for_status,
+    assert_health(HEALTH_GOOD, &health_for_status,
                   "!the certificate of node 3 for nodes has expired\n"
                   "a CA of node 2 expires in 90 days\n"
                   "!a CA of node 3 has expired\n");
