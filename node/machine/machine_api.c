@@ -95,7 +95,7 @@ void machine_top_step(const struct machine *machine, struct machine_top *top) {
     const struct once_payer *payer =
         top->done ? once_payers_largest(&machine->executor.once.payers) : NULL;
     if (payer != NULL) {
-        struct slice name = once_payer_display_name(slice_make(payer->name, payer->name_size));
+        struct slice name = once_payer_display_name(once_payer_name(payer));
         top->once_payer.used_bytes = payer->use.footprint;
         top->once_payer.name_size = (unsigned)name.size;
         memcpy(top->once_payer.name, name.data, name.size);

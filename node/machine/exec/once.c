@@ -104,7 +104,7 @@ static bool check_fair_share(const struct operation_context *context, struct onc
     struct once *once = &context->executor->once;
     const struct once_payer *payer = session->payer;
     if (payer != NULL) {
-        struct slice name = slice_make(payer->name, payer->name_size);
+        struct slice name = once_payer_name(payer);
         /* The client cannot acknowledge the session's other results before it has this one. */
         bool unblocks = sequence == session->low && session->n_chunks > 0;
         return may_store_result(once, name, &payer->use, result) &&
@@ -390,6 +390,21 @@ static void answer_from_marker(struct operation *op, const struct once_session *
 
 /* --- numbered commands ----------------------------------------------------------------------- */
 
+/* Call this before a result is stored. It lets a split discard results that no project of a shard
+ * can ask for; see once_release_moved(). */
+static void note_writer(const struct operation *op, struct once_session *session) {
+    if (op->context->catalog->state.level < MACHINE_LEVEL_8) {
+        return;
+    }
+    bool is_exclusive =
+        (session->is_exclusive || session->n_chunks == 0) &&
+        slice_equal(project_owner(op->command->project), once_payer_name(session->payer));
+    if (is_exclusive != session->is_exclusive) {
+        once_set_exclusive(&op->context->executor->once, session, is_exclusive);
+        session->is_changed = true;
+    }
+}
+
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
@@ -404,6 +419,7 @@ static void run_and_store(struct operation *op, struct once_session *session, ui
         if (keeps_only_marker(op, session, write.kind, encoded.size)) {
             replace_with_marker(session, sequence, &encoded);
         }
+        note_writer(op, session);
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));
         buffer_free(&encoded);
     }

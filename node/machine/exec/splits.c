@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/exec/once/once_store.h"
 #include "node/machine/keyspace/context.h"
 
 static void save(struct catalog *catalog) {
@@ -114,6 +115,7 @@ void apply_split(struct operation *op) {
     op->context->catalog->slots = splits;
     save(op->context->catalog);
     drop_unowned_projects(op->context->keyspace);
+    once_release_moved(op->context->executor, op->context->now_ms);
 }
 
 void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known) {

@@ -1,5 +1,5 @@
 /* The column `id` of once_sessions holds the session's ID followed by its payer's name. Sessions
- * from feature level 1 have no payer.
+ * from feature level 1 have no payer. The column `ttl` can include ONCE_EXCLUSIVE_BIT.
  *
  * A row of once_results holds the results of one chunk, ordered by sequence number:
  *
@@ -41,6 +41,7 @@ static const char *load_session(void *data) {
     struct slice id = tables_bytes(tables, all, SESSION_ID);
     uint64_t expires_at_ms = tables_u64(tables, all, SESSION_EXPIRES_AT);
     uint64_t low = tables_u64(tables, all, SESSION_LOW);
+    uint64_t ttl = tables_u64(tables, all, SESSION_TTL);
     struct reader reader = reader_make(id);
     id = reader_take(&reader, COMMAND_SESSION_SIZE);
     if (reader.failed || reader.rest.size > LIMIT_PROJECT_NAME || expires_at_ms == 0 || low == 0 ||
@@ -49,9 +50,10 @@ static const char *load_session(void *data) {
         return "a ONCE session record is invalid";
     }
     struct once_session *session =
-        once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
+        once_add(loading->once, id, ttl & ~ONCE_EXCLUSIVE_BIT, expires_at_ms, low);
     if (reader.rest.size > 0) {
         once_assign_payer(loading->once, session, reader.rest);
+        once_set_exclusive(loading->once, session, (ttl & ONCE_EXCLUSIVE_BIT) != 0);
     }
     session->row = tables_u64(tables, all, SESSION_NUMBER);
     loading->once->last_row = session->row;
@@ -156,7 +158,7 @@ static void save_session(struct machine *machine, struct once_session *session) 
     uint8_t id_and_payer[COMMAND_SESSION_SIZE + LIMIT_PROJECT_NAME];
     session->row = session->row != 0 ? session->row : ++machine->executor.once.last_row;
     STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_SESSION_PUT, SQL_NUMBER(session->row),
-                    SQL_BYTES(join_id(session, id_and_payer)), SQL_NUMBER(session->ttl_ms),
+                    SQL_BYTES(join_id(session, id_and_payer)), SQL_NUMBER(once_stored_ttl(session)),
                     SQL_NUMBER(session->expires_at_ms), SQL_NUMBER(session->low));
     session->is_changed = false;
 }

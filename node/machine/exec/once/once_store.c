@@ -105,10 +105,14 @@ void once_discard_below(struct executor *executor, struct once_session *session,
     }
 }
 
-void once_remove(struct executor *executor, struct once_session *session) {
+static void discard_all(struct executor *executor, struct once_session *session) {
     while (session->n_chunks > 0) {
         discard_in_chunk(executor, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
     }
+}
+
+void once_remove(struct executor *executor, struct once_session *session) {
+    discard_all(executor, session);
     if (session->row != 0) {
         STATEMENT_QUEUE(&executor->catalog->statements, STATEMENT_SESSION_REMOVE,
                         SQL_NUMBER(session->row));
@@ -164,6 +168,17 @@ static void expire(struct executor *executor, struct once_session *session, uint
     once_update_session(&executor->once, session, until_ms, session->low);
 }
 
+/* The shard refuses the commands of such a project, and shards never merge. */
+static bool has_only_moved_results(const struct executor *executor,
+                                   const struct once_session *session) {
+    const struct catalog *catalog = executor->catalog;
+    if (!session->is_exclusive || session->n_chunks == 0 || catalog->slots.n_splits == 0) {
+        return false;
+    }
+    struct slice name = once_payer_name(session->payer);
+    return !catalog_owns(catalog, name) && projects_find(&catalog->projects, name) == NULL;
+}
+
 uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
     struct once_session *session;
     uint64_t rows = 0;
@@ -173,7 +188,13 @@ uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
             return session->expires_at_ms;
         }
         rows += 1 + session->n_chunks + session->n_large;
-        expire(executor, session, now_ms);
+        if (has_only_moved_results(executor, session)) {
+            /* The first write of another project may be on its way, so the session stays open. */
+            discard_all(executor, session);
+            once_update_session(&executor->once, session, now_ms + session->ttl_ms, session->low);
+        } else {
+            expire(executor, session, now_ms);
+        }
     }
     return 0;
 }
@@ -191,6 +212,15 @@ void once_release_payer(struct executor *executor, struct slice name, uint64_t n
         if (session->ttl_ms > LIMIT_ONCE_TTL_DEFAULT_MS &&
             session->expires_at_ms > now_ms + DELAY_MS) {
             once_update_session(&executor->once, session, now_ms + DELAY_MS, session->low);
+        }
+    }
+}
+
+/* The sessions become due, so that the purge frees their results in bounded steps. */
+void once_release_moved(struct executor *executor, uint64_t now_ms) {
+    HASH_EACH(struct once_session, session, &executor->once.by_id, node) {
+        if (has_only_moved_results(executor, session)) {
+            once_update_session(&executor->once, session, now_ms + 1, session->low);
         }
     }
 }

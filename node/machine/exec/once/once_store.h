@@ -11,6 +11,8 @@ bool once_is_closed(const struct once_session *session);
 uint64_t once_purge(struct executor *executor, uint64_t now_ms);
 /* Makes the long sessions of a deleted project expire soon. Requires feature level 8. */
 void once_release_payer(struct executor *executor, struct slice name, uint64_t now_ms);
+/* After a split, frees the results of sessions that only a project of the other shard has used. */
+void once_release_moved(struct executor *executor, uint64_t now_ms);
 /* Returns the ID's stamp while other shards may adopt the session, otherwise zero. */
 struct once_stamp once_unexpired_stamp(const struct executor *executor, const uint8_t *id,
                                        uint64_t now_ms);

@@ -14,6 +14,7 @@ static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_FOOTPRINT / 2 &&
 static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK_RESULTS + 1) * ONCE_CHUNK_BYTES <
                   LIMIT_ONCE_SESSION_BYTES,
               "a full window of small results stays within the bound of its session");
+static_assert(LIMIT_ONCE_TTL_MAX_MS < ONCE_EXCLUSIVE_BIT, "no TTL uses the bit");
 
 /* Sets the seed apart from those of projects. */
 #define SESSION_SEED UINT64_C(0x6f6e6365)
@@ -163,7 +164,7 @@ static uint64_t seed_of(struct slice id) {
 
 /* Returns the session's contribution to the digest, excluding its results. */
 static uint64_t header_hash(const struct once_session *session) {
-    uint64_t hash = digest_mix(session->seed ^ digest_mix(session->ttl_ms));
+    uint64_t hash = digest_mix(session->seed ^ digest_mix(once_stored_ttl(session)));
     hash ^= session->payer != NULL ? session->payer->seed : 0;
     return digest_mix(digest_mix(hash ^ session->expires_at_ms) ^ session->low);
 }
@@ -207,6 +208,12 @@ void once_assign_payer(struct once *once, struct once_session *session, struct s
                                      .memory = session->bytes - session->large_bytes,
                                      .disk = session->large_bytes,
                                      .footprint = session->footprint});
+    once->digest += header_hash(session);
+}
+
+void once_set_exclusive(struct once *once, struct once_session *session, bool is_exclusive) {
+    once->digest -= header_hash(session);
+    session->is_exclusive = is_exclusive;
     once->digest += header_hash(session);
 }
 
@@ -403,7 +410,7 @@ void once_payers_free(struct once_payers *payers) {
 static struct once_payer *find_payer(const struct once_payers *payers, struct slice name,
                                      uint64_t seed) {
     HASH_EACH_MATCH(struct once_payer, payer, &payers->by_name, node, seed) {
-        if (slice_equal(slice_make(payer->name, payer->name_size), name)) {
+        if (slice_equal(once_payer_name(payer), name)) {
             return payer;
         }
     }

@@ -52,6 +52,10 @@ struct once_payer {
     uint8_t name[];
 };
 
+static inline struct slice once_payer_name(const struct once_payer *payer) {
+    return slice_make(payer->name, payer->name_size);
+}
+
 /* A zeroed struct is valid and empty. */
 struct once_payers {
     struct hash_table by_name;
@@ -104,6 +108,7 @@ struct once_session {
     struct list_node changed_link; /* in once->changed */
     struct list_node payer_link;   /* in payer->sessions */
     bool is_changed;               /* the session's own row, not only its chunks */
+    bool is_exclusive;             /* All results are the payer's own; from feature level 8 on. */
     uint64_t row;                  /* database row ID, or 0 if not stored yet */
     uint64_t seed;                 /* hash of the id */
     uint64_t ttl_ms;
@@ -120,6 +125,13 @@ struct once_session {
     unsigned capacity;
     uint8_t id[COMMAND_SESSION_SIZE];
 };
+
+/* The digest and the database record `is_exclusive` in a bit that no TTL uses. */
+#define ONCE_EXCLUSIVE_BIT (UINT64_C(1) << 32)
+
+static inline uint64_t once_stored_ttl(const struct once_session *session) {
+    return session->ttl_ms | (session->is_exclusive ? ONCE_EXCLUSIVE_BIT : 0);
+}
 
 /* A zeroed struct is empty and can be freed. Call once_init() before adding sessions. */
 struct once {
@@ -147,6 +159,8 @@ struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_m
                               uint64_t expires_at_ms, uint64_t low);
 /* Charges a session that has no payer yet, and its results, to `payer`. */
 void once_assign_payer(struct once *once, struct once_session *session, struct slice payer);
+/* The caller must mark the session as changed, unless it is being loaded. */
+void once_set_exclusive(struct once *once, struct once_session *session, bool is_exclusive);
 /* Drops a session without chunks. */
 void once_drop(struct once *once, struct once_session *session);
 /* Updates the session's mutable fields and marks it as changed. */

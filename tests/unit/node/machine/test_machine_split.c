@@ -2,6 +2,7 @@
 #include <fcntl.h>
 
 #include "node/machine/codec/project_name.h"
+#include "node/machine/exec/once/once_table.h"
 #include "node/machine/persist/flush.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/list_fixture.h"
@@ -316,8 +317,8 @@ static bool fill_session(const char *project, unsigned session) {
 }
 
 /* An entry purges a bounded number of rows, but at least one session. */
-static void pass_half_of_the_ttl(unsigned n_entries) {
-    now_ms += LIMIT_ONCE_TTL_MAX_MS / 2;
+static void pass_time(uint64_t ms, unsigned n_entries) {
+    now_ms += ms;
     for (unsigned i = 0; i < n_entries; i++) {
         tick(now_ms + 1);
         batch_begin(&child.batch, now_ms, FIXTURE_QUOTA);
@@ -325,37 +326,99 @@ static void pass_half_of_the_ttl(unsigned n_entries) {
     }
 }
 
-/* A session does not record which projects have used it, so both shards need its results. */
-TEST_WITH(copied_sessions_stay_within_their_share_until_they_expire, setup_parent, teardown_both) {
-    enum { OWN, SHARED };
-    unsigned last = SHARED;
-    open_long_session(stays, OWN);
-    open_long_session(goes, SHARED);
-    begin();
-    add_incr_by(stays, &f.batch, SHARED, 1, 0, "n");
-    fixture_apply(&f);
-    while (fill_session(goes, last)) {
-        open_long_session(goes, ++last);
+TEST_WITH(a_split_leaves_only_empty_copies_of_a_projects_sessions, setup_parent, teardown_both) {
+    unsigned n = 0;
+    do {
+        open_long_session(goes, n);
+    } while (fill_session(goes, n++));
+    uint64_t before = machine_state(f.machine).session_memory_bytes;
+    split();
+    fixture_reopen(&f);
+    pass_time(0, n);
+    assert_int_equal(machine_state(child.machine).session_memory_bytes, before);
+    assert_int_equal(machine_state(f.machine).session_memory_bytes, n * ONCE_SESSION_FOOTPRINT);
+    fixture_recount(&f);
+    fixture_recount(&child);
+    pass_time(LIMIT_ONCE_TTL_MAX_MS, n);
+    assert_int_equal(machine_state(f.machine).sessions, 0);
+}
+
+/* A history has three writes, each from either project, and each may acknowledge the earlier ones.
+ * Its number also selects the payer, and is the number of its session. */
+enum { WRITES = 3, HISTORIES = 2 << (2 * WRITES) };
+
+static const char *payer_in(unsigned history) {
+    return history >> (2 * WRITES) ? goes : stays;
+}
+
+static const char *writer_in(unsigned history, unsigned write) {
+    return history >> write & 1 ? goes : stays;
+}
+
+static bool acknowledges(unsigned history, unsigned write) {
+    return history >> (WRITES + write) & 1;
+}
+
+static const struct result *incr_after_split(const char *project, unsigned session,
+                                             uint64_t sequence) {
+    struct fixture *shard = project == goes ? &child : &f;
+    batch_begin(&shard->batch, now_ms, FIXTURE_QUOTA);
+    add_incr_by(project, &shard->batch, session, sequence, 0, "n");
+    fixture_apply(shard);
+    return &shard->results[0];
+}
+
+static void check_history(unsigned history) {
+    bool is_acknowledged = false;
+    for (unsigned write = WRITES; write-- > 0;) {
+        const struct result *retry =
+            incr_after_split(writer_in(history, write), history, write + 1);
+        assert_true(is_acknowledged ? retry->code == ERROR_FORGOTTEN : retry->is_replay);
+        is_acknowledged |= acknowledges(history, write);
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        const struct result *first = incr_after_split(i ? goes : stays, history, WRITES + 1 + i);
+        assert_true(first->kind == RESULT_INTEGER && !first->is_replay);
+    }
+}
+
+TEST_WITH(every_history_of_a_shared_session_survives_a_split, setup_parent, teardown_both) {
+    for (unsigned history = 0; history < HISTORIES; history++) {
+        open_long_session(payer_in(history), history);
+    }
+    for (unsigned write = 0; write < WRITES; write++) {
+        begin();
+        for (unsigned history = 0; history < HISTORIES; history++) {
+            add_incr_by(writer_in(history, write), &f.batch, history, write + 1,
+                        acknowledges(history, write) ? write + 1 : 0, "n");
+        }
+        fixture_apply(&f);
+        fixture_recount(&f);
+        fixture_reopen(&f);
     }
     split();
-    batch_begin(&child.batch, now_ms, FIXTURE_QUOTA);
-    batch_plain(&child.batch, COMMAND_PROJECT_DELETE, goes);
-    fixture_apply(&child);
-    pass_half_of_the_ttl(last);
-    assert_int_equal(machine_state(child.machine).sessions, 1);
-    assert_int_equal(machine_state(f.machine).sessions, last + 1);
-    assert_in_range(machine_state(f.machine).session_memory_bytes, SESSION_MEMORY_BYTES / 100 * 38,
-                    SESSION_MEMORY_BYTES / 100 * 39);
-
-    begin();
-    add_incr_by(stays, &f.batch, SHARED, 1, 0, "n");
-    fixture_apply(&f);
-    assert_true(f.results[0].is_replay);
-    assert_int_equal(f.results[0].integer, 1);
-    assert_true(fill_session(stays, OWN));
-
-    pass_half_of_the_ttl(last);
-    assert_int_equal(machine_state(f.machine).sessions, 2); /* Those writes have renewed both. */
-    assert_int_equal(machine_state(child.machine).sessions, 0);
+    pass_time(LIMIT_ONCE_TTL_MAX_MS / 2, HISTORIES);
+    for (unsigned history = 0; history < HISTORIES; history++) {
+        check_history(history);
+    }
     fixture_recount(&f);
+    fixture_recount(&child);
+}
+
+TEST_WITH(a_split_keeps_results_from_before_level_8, setup_parent, teardown_both) {
+    fixture_destroy(&f);
+    setup(state);
+    begin();
+    fixture_add_levels_to(&f.batch, MACHINE_LEVEL_7);
+    add_open_by(goes, COMMAND_TOKEN_OPEN, 1, TTL_MS);
+    add_incr_by(stays, &f.batch, 1, 1, 0, "n");
+    fixture_apply(&f);
+    begin();
+    fixture_add_levels(&f.batch);
+    add_incr_by(goes, &f.batch, 1, 2, 0, "n");
+    fixture_apply(&f);
+    assert_int_equal(machine_state(f.machine).level, MACHINE_LEVEL_MAX);
+    split();
+    pass_time(0, 1);
+    assert_true(incr_after_split(stays, 1, 1)->is_replay);
 }
