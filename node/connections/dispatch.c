@@ -481,6 +481,9 @@ bool session_release_input(struct session *session) {
 }
 
 void session_trim(struct session *session) {
+    if (session->replies.unsent > 0) {
+        output_trim(&session->replies.output);
+    }
     if (session_release_input(session)) {
         return;
     }

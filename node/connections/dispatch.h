@@ -58,7 +58,8 @@ uint64_t session_unauthenticated_since_ms(const struct session *session);
 uint64_t session_idle_since_ms(const struct session *session);
 /* Frees the buffers that an idle client does not need. Returns false if the client is not idle. */
 bool session_release_input(struct session *session);
-/* Does the same. At the memory limit, it closes a lane that still needs a buffer. */
+/* Does the same, and shrinks waiting output. At the memory limit, it closes a lane that still needs
+ * a buffer. */
 void session_trim(struct session *session);
 /* Returns the memory of what the client has begun or not read: its incomplete commands, its
  * transaction, its replies and its subscriptions. */

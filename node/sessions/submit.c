@@ -7,6 +7,7 @@
 #include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/state/audit.h"
+#include "node/sessions/state/memory.h"
 
 void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     const struct session *session = slot->session;
@@ -36,7 +37,7 @@ static void end_wait(struct reply_slot *slot) {
 /* ---- deferred reads ---- */
 
 static void mark_deferred(struct reply_slot *slot, size_t size) {
-    slot->session->ops.deferred += !slot->is_deferred;
+    session_memory_set_deferred(slot->session, slot->session->ops.deferred + !slot->is_deferred);
     slot->is_deferred = true;
     slot->deferred_size = size;
     begin_wait(slot);

@@ -9,12 +9,24 @@ struct output_chunk {
     bool is_linked; /* holds one moved buffer: nothing is appended to it */
 };
 
+void output_trim(struct output *output) {
+    enum { SPARE_MIN = 128, SPARE_DIVISOR = 8 };
+    struct buffer *bytes =
+        output->last != NULL && !output->last->is_linked ? &output->last->bytes : NULL;
+    if (bytes != NULL && bytes->size > 0 &&
+        bytes->capacity - bytes->size > SPARE_MIN + bytes->size / SPARE_DIVISOR) {
+        bytes->data = mem_realloc(bytes->data, bytes->size);
+        bytes->capacity = bytes->size;
+    }
+}
+
 static struct output_chunk *output_add(struct output *output, bool is_linked) {
     struct output_chunk *chunk = mem_zalloc(1, sizeof *chunk);
     chunk->is_linked = is_linked;
     if (output->last == NULL) {
         output->first = chunk;
     } else {
+        output_trim(output);
         output->last->next = chunk;
     }
     output->last = chunk;

@@ -25,6 +25,10 @@ struct buffer *output_tail(struct output *output);
 /* Appends the bytes and leaves `bytes` empty. */
 void output_move(struct output *output, struct buffer *bytes);
 
+/* Frees the spare capacity of output_tail(), for which no project is charged. Adding a chunk
+ * does the same. Both invalidate the slices of output_peek(). */
+void output_trim(struct output *output);
+
 /* Moves everything from `from` to the end of `to`. `from` must not be partly consumed, unless `to`
  * is empty. */
 void output_append(struct output *to, struct output *from);

@@ -11,6 +11,7 @@
 #include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/state/audit.h"
+#include "node/sessions/state/memory.h"
 
 static unsigned result_number(const struct result *result) {
     if (result->kind == RESULT_REPLY) {
@@ -234,8 +235,10 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
         slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
     }
-    session->ops.deferred -= slot->is_deferred;
-    slot->is_deferred = false;
+    if (slot->is_deferred) {
+        session_memory_set_deferred(session, session->ops.deferred - 1);
+        slot->is_deferred = false;
+    }
     session->ops.scripts -= op_runs_script(op);
     if (op->may_use_reserve && slot->is_exec && result->kind == RESULT_ERROR) {
         count_failed_record(session->usage.meter, op);

@@ -47,10 +47,14 @@ static void charge_all(const struct session *session, struct memory_account *acc
     }
 }
 
+/* A deferred read has left the router, which accounts for the state of other operations. It must
+ * not count as a reply, or it could wait for the memory that it holds itself. */
 static void update_connection(struct session *session) {
+    enum { DEFERRED_READ_BYTES = 1024 }; /* its reply slot, with the buffers for its command */
     struct session_memory *memory = &session->memory;
-    size_t bytes =
-        sizeof *session + memory->transport_bytes + session_access_memory(&session->access);
+    size_t bytes = sizeof *session + memory->transport_bytes +
+                   session_access_memory(&session->access) +
+                   (size_t)session->ops.deferred * DEFERRED_READ_BYTES;
     if (bytes != memory->connection_bytes) {
         memory_account_charge(&session->host->memory, memory->account, MEMORY_CONNECTIONS,
                               (int64_t)bytes - (int64_t)memory->connection_bytes);
@@ -86,6 +90,11 @@ void session_memory_update_owner(struct session *session, struct slice project) 
 
 void session_memory_add_transport(struct session *session, size_t bytes) {
     session->memory.transport_bytes += bytes;
+    update_connection(session);
+}
+
+void session_memory_set_deferred(struct session *session, unsigned n_reads) {
+    session->ops.deferred = n_reads;
     update_connection(session);
 }
 

@@ -262,6 +262,16 @@ class OwnerTest(Ledgers):
         (scenario,) = (s for s in scenarios() if s.name == "connections/lanes/small/1")
         self.assertEqual(self.run_scenario(scenario, logins, 8 * MIB, ledger_parts=8), [])
 
+    @big
+    def test_the_ledger_explains_the_heap_of_unread_replies(self):
+        """Most lanes hold either reads that wait for memory, or the errors that have ended them."""
+        self.start(1)
+        logins = self.create("loud", 1)
+        self.node.call("SET", STORED_KEY, bytes(SIZES["large"][1]), credentials=logins[0])
+        for scenario in scenarios():
+            if re.fullmatch("unread-replies/lanes/.*/1", scenario.name):
+                self.assertEqual(self.run_scenario(scenario, logins, 16 * MIB, ledger_parts=16), [])
+
     @long
     def test_a_deletion_closes_the_sessions_that_hold_memory(self):
         """The name is reused at once, and the sessions of the new project must survive."""

@@ -140,6 +140,20 @@ TEST(large_buffers_are_not_copied) {
     output_free(&output);
 }
 
+TEST(waiting_output_keeps_little_spare_capacity) {
+    static const uint8_t reply[170];
+    struct output output = {0};
+    const struct buffer *first = output_tail(&output);
+    size_t size = 0;
+    for (; size < OUTPUT_CHUNK_SIZE + 40 * sizeof reply; size += sizeof reply) {
+        buffer_append(output_tail(&output), reply, sizeof reply);
+    }
+    output_trim(&output);
+    assert_int_equal(output_size(&output), size);
+    assert_int_equal(first->capacity + output_tail(&output)->capacity, size);
+    output_free(&output);
+}
+
 TEST(floats) {
     long double number;
     assert_true(number_parse_float(slice_of("-1.5e3"), &number) && number == -1500);

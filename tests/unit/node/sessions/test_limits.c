@@ -14,7 +14,9 @@
 #include "node/router/op.h"
 #include "node/sessions/auth/credentials.h"
 #include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/memory.h"
 #include "tests/unit/test.h"
 
 enum { SECOND_US = 1000000, MAX_OPS = 256 };
@@ -754,6 +756,8 @@ TEST(large_reads_wait_for_their_projects_share) {
     }
     run_turns(first);
     assert_string_equal(ask(first, ""), "");
+    assert_true(first->memory.connection_bytes >=
+                stalled->memory.connection_bytes + 2 * sizeof(struct reply_slot));
     t.now_ms += REPLY_WAIT_MS;
     run_turns(first);
     assert_non_null(strstr(ask(first, ""), "\r\n-BUSY this project's unsent replies"));
