@@ -323,6 +323,20 @@ TEST(the_limits_together_fit_the_memory_of_the_process) {
     assert_true(sum_of_limits(GIB, 16, 3) > GIB); /* The node warns. */
 }
 
+/* docs/configuration.md states this rule, because the peers' queues have a constant size. */
+TEST(the_defaults_fit_with_any_number_of_nodes) {
+    for (unsigned n_nodes = 1; n_nodes <= LIMIT_NODES; n_nodes++) {
+        for (unsigned replicas = 0; replicas <= 3; replicas += 3) {
+            uint64_t least = (n_nodes + (replicas > 0 ? 4 : 1)) * 128 * MIB;
+            least = least > 512 * MIB ? least : 512 * MIB;
+            for (uint64_t limit = least; limit < 64 * GIB; limit += limit / 7) {
+                (void)sum_of_limits(limit, n_nodes, replicas);
+                assert_true(config_needed_memory(&config) <= limit);
+            }
+        }
+    }
+}
+
 TEST(settings_beyond_the_memory_of_the_process_stay_valid) {
     const char *texts[] = {"max_memory = 4GiB\n" MINIMAL, "shard_cache = 256MiB\n" MINIMAL,
                            "script_memory = 1GiB\n" MINIMAL, "max_memory_inflight = 2GiB\n" MINIMAL,
