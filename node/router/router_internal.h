@@ -23,6 +23,13 @@ enum {
 /* Marks a fence of the script route. */
 #define ROUTER_SCRIPT_BIT ((uint64_t)1 << 62)
 
+/* The latest reply that has arrived with the bulk priority; see router_timeouts.c. */
+struct bulk_reply {
+    uint64_t node;
+    uint64_t sequence;
+    uint64_t at_ms;
+};
+
 struct router {
     struct router_options options;
     struct route *routes;
@@ -47,6 +54,7 @@ struct router {
     unsigned highest_level; /* the highest feature level that a local replica has had */
     uint64_t sampled_ms;    /* when timeouts_tick() last visited them */
     uint64_t waited_ms[WAIT_REASONS];
+    struct bulk_reply last_bulk_reply;
     bool is_closing;            /* router_free() has begun. */
     struct list_node resenders; /* of the queues that are not open */
     struct list_node gate;      /* the OP_MOVING operations, in order of arrival */

@@ -433,6 +433,9 @@ static void forwarded_read_done(struct op *op, struct result *result) {
                          "at a time",
                          result->data.size);
     }
+    if (result->data.size > ROUTER_SMALL_REPLY) {
+        read->route->lead.large_reply_ms = router_now(read->route->router);
+    }
     struct forward_reply reply = reply_to(&read->attempt, FORWARD_REPLY_RESULT);
     reply.index = op->run.seen_index;
     reply.age_ms = op->routing.read.age_ms;
@@ -450,7 +453,14 @@ static void refuse_forwarded_read(struct op *op) {
     free_forwarded_read(read);
 }
 
-/* The gateway would resend a slow read, and so multiply its cost. */
+/* A large reply would be dropped. Small ones overtake the queue, so their reads need not wait. */
+static bool is_link_congested(const struct route *route, uint64_t node) {
+    const struct router_port *port = &route->router->options.port;
+    return port->queued_bytes(port->data, node, PEER_TRAFFIC_OTHER) > THRESHOLD(ROUTER_REPLY_QUEUE);
+}
+
+/* The gateway would resend a slow read, and so multiply its cost. A read that waits for the link
+ * does not time out while its shard gets other large replies through. */
 void lead_renew_read(struct op *op, enum wait_reason reason) {
     const struct forwarded_read *read = op->data;
     const struct router *router = read->route->router;
@@ -460,6 +470,11 @@ void lead_renew_read(struct op *op, enum wait_reason reason) {
         op->routing.sent_ms = router_now(router);
         op->routing.held_for = (uint8_t)reason;
         lead_reply_held(read->route, read->node, &read->attempt, reason);
+        if (is_link_congested(read->route, read->node)) {
+            uint64_t until_ms =
+                read->route->lead.large_reply_ms + router->options.request_timeout_ms;
+            op->deadline_ms = time_later(op->deadline_ms, until_ms);
+        }
     }
 }
 
@@ -532,12 +547,6 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
         who, (unsigned long long)route->router->options.self);
     lead_reply_without_effect(route, from, forward, &refusal);
     result_free(&refusal);
-}
-
-/* A large reply would be dropped. Small ones overtake the queue, so their reads need not wait. */
-static bool is_link_congested(const struct route *route, uint64_t node) {
-    const struct router_port *port = &route->router->options.port;
-    return port->queued_bytes(port->data, node, PEER_TRAFFIC_OTHER) > THRESHOLD(ROUTER_REPLY_QUEUE);
 }
 
 static uint64_t gateway_of(const struct route *route, const struct op *op) {

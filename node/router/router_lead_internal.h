@@ -51,7 +51,8 @@ struct route_lead {
     uint64_t confirmed_round;    /* Reads up to this round have left `confirming`. */
     /* The latest round of each gateway's reads, by node ID. A collision only delays a read. */
     uint64_t gateway_rounds[ROUTER_GATEWAY_ROUNDS];
-    unsigned read_jobs; /* the number of running jobs with linearizable reads */
+    unsigned read_jobs;      /* the number of running jobs with linearizable reads */
+    uint64_t large_reply_ms; /* when a forwarded read last had one */
     struct route_deferred deferred;
     uint64_t n_ops; /* see router_leader_ops() */
     struct {

@@ -869,6 +869,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a subscription whose check has failed receives the events of a deleted project",
         "scenario/does_not_outlive_a_deletion", "node/sessions/pubsub/subscriptions.c",
         "if (subscriber->grant.is_unverified ||", "if (false ||"),
+    "fence-behind-replies": (
+        "a read behind large replies causes a fence, which stops the shard's other projects",
+        "scenario/a_first_burst_of_large_reads", "node/router/outcomes/router_timeouts.c",
+        "    note_earlier_replies(route, op);", "    (void)note_earlier_replies;"),
     "fence-doubles-replies": (
         "after a fence, the leader answers both attempts of a large read",
         "scenario/fences_do_not_multiply", "node/router/router_lead.c",

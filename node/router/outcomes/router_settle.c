@@ -431,6 +431,9 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
     struct forward_reply reply;
     bool is_valid = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);
     if (is_valid) {
+        if (message->n_attachments > 0 && reply.boot == router->options.boot) {
+            router->last_bulk_reply = (struct bulk_reply){from, reply.sequence, router_now(router)};
+        }
         receive_reply(router, message->group, &reply);
     }
     if (message->type == PEER_MESSAGE_REPLY) {

@@ -3,7 +3,7 @@
  * An operation times out after `request_timeout_ms` without progress of its project or its shard. A
  * project makes progress when the leader answers, holds or throttles an operation of its queue. A
  * shard makes progress while it works on a long request. Waiting for a client to read does not
- * count. */
+ * count, and neither does a read's wait behind earlier large replies on its link. */
 #include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
 #include "node/router/router_lead_internal.h"
@@ -67,6 +67,19 @@ static void time_out(struct route *route, struct op *op, enum wait_reason reason
     }
 }
 
+/* A link delivers large replies in order, so the reply to this read is not overdue while those to
+ * earlier operations arrive. A fence would stop all projects of the shard until the link is empty.
+ * Later operations do not count, or a stream of them could hide the loss of the reply forever. */
+static void note_earlier_replies(struct route *route, struct op *op) {
+    const struct bulk_reply *reply = &route->router->last_bulk_reply;
+    if (read_load_includes(op) && reply->at_ms > op->routing.sent_ms &&
+        reply->sequence < op->routing.sequence && reply->node == route_leader(route)) {
+        op->routing.sent_ms = route->forwarding.is_broken ? op->routing.sent_ms : reply->at_ms;
+        op->deadline_ms =
+            time_later(op->deadline_ms, reply->at_ms + route->router->options.request_timeout_ms);
+    }
+}
+
 static void sample(struct router *router, struct op *op, uint32_t interval_ms) {
     struct route *route = router_route_of(router, op);
     enum wait_reason reason = waits_reason(route, op);
@@ -75,6 +88,7 @@ static void sample(struct router *router, struct op *op, uint32_t interval_ms) {
     } else if (throttle_read_reason(route, op) != WAIT_NONE) {
         timeouts_note_progress(router, op);
     }
+    note_earlier_replies(route, op);
     if (op->submission.is_forwarded) {
         lead_renew_read(op, reason);
     } else if (op->must_wait != NULL) { /* Only the requests of clients count. */

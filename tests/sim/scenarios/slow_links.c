@@ -28,9 +28,9 @@ static void send_large_write(struct conn *conn) {
 }
 
 /* The third node is down, so every commit needs the slow link. */
-static void start(uint64_t bytes_per_s) {
-    bootstrap_cluster(
-        (struct cluster_options){.n_nodes = 3, .n_shards = SHARDS, .rebalance = true});
+static void start_with_election(uint64_t bytes_per_s, uint64_t election_ms) {
+    bootstrap_cluster((struct cluster_options){
+        .n_nodes = 3, .n_shards = SHARDS, .election_ms = election_ms, .rebalance = true});
     settle_levels();
     UNTIL(leader_of(SHARD) == leader_of(OTHER_SHARD));
     leader = leader_of(SHARD);
@@ -42,6 +42,10 @@ static void start(uint64_t bytes_per_s) {
     EXPECT_NEXT("OK", readers[0]);
     node_kill(other_node(leader->id, gateway->id), false);
     net_path(leader->id, gateway->id)->bytes_per_s = bytes_per_s;
+}
+
+static void start(uint64_t bytes_per_s) {
+    start_with_election(bytes_per_s, 0);
 }
 
 static uint64_t queued_bytes(void) {
@@ -117,11 +121,31 @@ SCENARIO_SEEDS(a_stream_of_large_entries_starves_neither_replies_nor_other_shard
     EXPECT(group_term(group_of(leader, other)) == term);
 }
 
-/* A reply is queued for longer than ROUTER_SILENCE_MS, so the gateway keeps sending fences. */
+/* The window cannot know the size of these replies. The last one in the link's queue arrives after
+ * more than a request's timeout. */
+SCENARIO(a_first_burst_of_large_reads_stops_no_other_project) {
+    start(3 * MIB);
+    struct conn *quiet = connect_in_shard(gateway, "quiet", SHARD);
+    const struct route *route = &gateway->server->router->routes[SHARD];
+    uint64_t fences = route->forwarding.fences;
+    fill_link_with_replies(1);
+    while (count_replies() < READERS) {
+        unsigned before = count_replies();
+        EXPECT_OF("nil", quiet, "GET k");
+        EXPECT(count_replies() - before <= 3);
+    }
+    EXPECT(route->forwarding.fences == fences);
+    expect_replies(1);
+}
+
+/* The link slows down until a reply takes longer than ROUTER_SILENCE_MS, which causes a fence. */
 SCENARIO(fences_do_not_multiply_the_replies_on_a_slow_link) {
-    start(14 * MIB);
+    start_with_election(14 * MIB, 4000);
     struct conn *quiet = connect_in_shard(gateway, "quiet", SHARD);
     fill_link_with_replies(3);
+    net_path(leader->id, gateway->id)->bytes_per_s = MIB / 4 * 3;
+    UNTIL(gateway->server->router->routes[SHARD].forwarding.is_broken);
+    net_path(leader->id, gateway->id)->bytes_per_s = 14 * MIB;
     while (count_replies() < 3 * READERS) {
         EXPECT_OF("OK", quiet, "SET k v");
     }
