@@ -300,8 +300,8 @@ static void session_refuse_input(struct session *session, enum client_limit clie
     session_close_at_limit(session, client_limit, error);
     if (!session->pending.exists && session->multiplexing == NULL) {
         resp_parser_discard(session->input.parser);
-        session_memory_set_input(session, session_input_memory(session));
     }
+    session_memory_set_input(session, session_input_memory(session));
 }
 
 static void session_limit_large_input(struct session *session) {

@@ -308,6 +308,8 @@ struct session_host {
     uint64_t last_id;
     struct memory_ledger memory;
     struct memory_blame blame; /* port.memory() updates this */
+    /* The large input of the sessions that were not closing when they last reported it. */
+    uint64_t reclaimable_input;
     /* See reply_memory.h. Both lists hold sessions, oldest first. */
     uint64_t largest_reply_bytes; /* of the arrays rendered since nothing was last charged */
     struct list_node backlogged;

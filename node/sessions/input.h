@@ -8,7 +8,8 @@ struct verb;
 struct session_input {
     struct resp_parser *parser;
     bool has_ended;
-    size_t memory; /* see session_memory_set_input() */
+    size_t memory;      /* see session_memory_set_input() */
+    size_t reclaimable; /* its part of host->reclaimable_input */
 };
 
 struct pending_command {

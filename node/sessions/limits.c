@@ -95,6 +95,12 @@ struct session *session_limits_choose_victim(struct session *session, uint64_t h
     struct session_host *host = session->host;
     uint64_t input_bytes = memory_ledger_input(&host->memory);
     uint64_t growth = held > input_bytes ? held - input_bytes : 0;
+    /* Small buffers and closing sessions can keep the node above the limit for seconds. Every read
+     * of a large command then gets here, and must not have to visit all sessions. */
+    uint64_t own = reclaimable_input(session, session, growth);
+    if (host->reclaimable_input - session->input.reclaimable + own <= host->limits.max_input) {
+        return NULL;
+    }
     const struct session *exempt = NULL;
     uint64_t total = 0, exempt_memory = 0;
     LIST_EACH(const struct session, other, &host->sessions, link) {

@@ -62,6 +62,11 @@ static void update_connection(struct session *session) {
     }
 }
 
+static void set_reclaimable(struct session *session, size_t bytes) {
+    session->host->reclaimable_input += bytes - session->input.reclaimable;
+    session->input.reclaimable = bytes;
+}
+
 void session_memory_open(struct session *session) {
     session->memory.account =
         memory_ledger_open(&session->host->memory, MEMORY_OWNER_NONE, (struct slice){0});
@@ -70,6 +75,7 @@ void session_memory_open(struct session *session) {
 }
 
 void session_memory_close(struct session *session) {
+    set_reclaimable(session, 0);
     charge_all(session, session->memory.account, -1);
     session->memory.account = NULL;
 }
@@ -105,6 +111,7 @@ void session_memory_set_input(struct session *session, size_t bytes) {
     memory_account_charge(ledger, account, input_kind(before), -(int64_t)before);
     memory_account_charge(ledger, account, input_kind(bytes), (int64_t)bytes);
     session->input.memory = bytes;
+    set_reclaimable(session, bytes > SESSION_INPUT_SLACK && !session->closing ? bytes : 0);
 }
 
 void session_memory_charge(struct session *session, uint64_t key, enum memory_kind kind,
@@ -153,17 +160,19 @@ enum error_code session_host_check_memory(const struct session_host *host, uint6
 
 void session_host_recount_memory(const struct session_host *host) {
     const struct memory_ledger *ledger = &host->memory;
-    uint64_t connections = 0, input = 0, replies = 0, accounts = 0;
+    uint64_t connections = 0, input = 0, reclaimable = 0, replies = 0, accounts = 0;
     LIST_EACH(const struct session, session, &host->sessions, link) {
         ASSERT(memory_ledger_find(ledger, session->memory.account->node.hash) ==
                session->memory.account);
         connections += session->memory.connection_bytes;
         input += session->input.memory;
+        reclaimable += session->input.reclaimable;
         replies += session->reply_memory.small + session->reply_memory.charged;
     }
     HASH_EACH(struct memory_account, account, &ledger->accounts, node) {
         accounts += account->total_bytes;
     }
     ASSERT(connections == ledger->bytes[MEMORY_CONNECTIONS] && accounts == ledger->client_bytes);
+    ASSERT(reclaimable == host->reclaimable_input);
     ASSERT(input == memory_ledger_input(ledger) && replies == memory_ledger_replies(ledger));
 }

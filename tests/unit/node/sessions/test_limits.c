@@ -642,6 +642,21 @@ TEST(uploads_of_any_size_leave_room_for_other_projects) {
     }
 }
 
+/* Otherwise, each read of a large command searches all sessions for one to close. */
+TEST(closed_uploads_do_not_count_as_reclaimable) {
+    begin(false, 0, 0);
+    t.host.limits.max_input = 700 * KIB;
+    for (unsigned n = 0; n < 100; n++) {
+        (void)begin_upload(n < 90 ? "loud" : "other", n % 2 == 0 ? 40000 : 100000);
+        assert_true(t.host.reclaimable_input <= t.host.limits.max_input);
+        session_host_recount_memory(&t.host);
+    }
+    assert_true(t.host.reclaimable_input > t.host.limits.max_input / 2);
+    free_sessions();
+    assert_int_equal(t.host.reclaimable_input, 0);
+    end();
+}
+
 TEST(administrators_are_not_counted) {
     begin(true, 1, 1);
     struct session *service = dial(), *admin = dial(), *second = dial();
