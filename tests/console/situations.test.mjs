@@ -120,3 +120,35 @@ test("the backups and the periods that can be restored are listed", async () => 
         await close(page);
     });
 });
+
+test("a node's memory is listed by kind and by project, and adds up to its total", async () => {
+    await withMock({}, async (url, mock) => {
+        const MIB = 2 ** 20;
+        const cluster = mock.cluster();
+        const long_name = "customer".repeat(12);
+        const node = Object.assign(cluster.nodes[0], {
+            memory_bytes: 300 * MIB,
+            memory_max_bytes: 400 * MIB,
+            memory_kinds: [
+                { kind: "once", bytes: 20 * MIB },
+                { kind: "a_new_kind", bytes: 200 * MIB },
+                { kind: "peers", bytes: 300 },
+            ],
+            memory_holders: [
+                { project: long_name, bytes: 150 * MIB },
+                { project: "blog 2024", bytes: 2 * MIB },
+            ],
+        });
+        mock.cluster = () => cluster;
+        const page = await open(url);
+        const ledger = page.locator("details.memory");
+        await ledger.getByText("Memory by kind and project").click();
+        assert.deepEqual(await ledger.locator("dt").allTextContents(), ["a new kind", "idempotency sessions", "other", long_name, "blog 2024"]);
+        assert.deepEqual((await ledger.locator("dd").allTextContents()).map(parseFloat), [200, 20, 80, 150, 2]);
+        assert.match(await page.getByRole("meter", { name: "Memory" }).first().getAttribute("class"), /critical/);
+        await inspectLayouts(page, "memory");
+        Object.assign(node, { memory_kinds: [{ kind: "peers", bytes: 300 }], memory_holders: [] });
+        await sees(page, "No project holds much memory.");
+        await close(page);
+    });
+});

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import type { Certificate, Cluster, ClusterNode } from "../api/types";
 import { bytes, duration, latency, number, plural, rate } from "../format";
 import { Meter, type Tone } from "../ui/parts";
+import { MemoryLedger } from "./memory-ledger";
 import { nodeState } from "./node-state";
 import { summarizeReasons } from "./reasons";
 import { isPlaced } from "./shards";
@@ -11,7 +12,8 @@ const DAY_MS = 86_400_000;
 const CERTIFICATE_SOON_MS = 14 * DAY_MS;
 /** The fraction of a node's connection limit that counts as high usage. */
 const MANY = 0.8;
-const SMALL_BYTES = 128 * 1024;
+/** The fraction of max_memory above which a node refuses writes. The meter is full there, as that of a disk is. */
+const MEMORY_WRITES_STOP = 0.75;
 
 function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
     const state = nodeState(cluster, node);
@@ -53,24 +55,6 @@ function shardsOf(node: ClusterNode, cluster: Cluster): string {
     return isPlaced(cluster) ? `holds ${held.length} of ${all}, ${leads}` : `${leads} of ${all}`;
 }
 
-/** Lists the kinds of memory that matter, and the projects that hold the most. */
-function MemoryLedger({ node }: { node: ClusterNode }): JSX.Element | null {
-    const kinds = (node.memory_kinds ?? []).filter((each) => each.bytes >= SMALL_BYTES).sort((a, b) => b.bytes - a.bytes);
-    const holders = node.memory_holders ?? [];
-    if (kinds.length === 0) {
-        return null;
-    }
-    return (
-        <details class="hint memory">
-            <summary>Memory by kind and project</summary>
-            <p>{kinds.map((each) => `${each.kind.replace("_", " ")} ${bytes(each.bytes)}`).join(" · ")}</p>
-            {holders.length > 0 && (
-                <p>Largest holders: {holders.map((each) => `${each.project} ${bytes(each.bytes)}`).join(" · ")}</p>
-            )}
-        </details>
-    );
-}
-
 /** Shows a node's metrics. Those of an unresponsive node are stale, so they are hidden. */
 function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { disk_total_bytes: disk, disk_free_bytes: free, memory_bytes: memory } = node;
@@ -95,7 +79,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                 <Meter
                     label="Memory"
                     used={memory}
-                    limit={ceiling}
+                    limit={ceiling * MEMORY_WRITES_STOP}
                     text={ceiling > 0 ? `${bytes(memory)} of ${bytes(ceiling)}` : bytes(memory)}
                 />
             )}
