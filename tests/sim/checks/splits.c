@@ -3,6 +3,7 @@
 #include "tests/sim/checks/splits.h"
 
 #include "base/assert.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/context.h"
 #include "node/machine/persist/instance.h"
@@ -20,6 +21,7 @@ struct contents {
     uint64_t keys;
     uint64_t bytes;
     uint64_t projects;
+    uint64_t exclusive_expiry; /* the sum over the sessions that only the payer's side needs */
 };
 
 /* The effect of the split entry on a replica of the parent or the child. */
@@ -147,17 +149,55 @@ static void check_projects(const struct machine *machine, size_t from) {
     }
 }
 
+/* The other side makes such a session due, in order to discard its results. */
+static bool has_exclusive_results(const struct once_session *session) {
+    return session->is_exclusive && session->n_chunks > 0;
+}
+
+static uint64_t sum_exclusive_expiry(const struct machine *machine) {
+    uint64_t sum = 0;
+    for (size_t i = 0; i < machine->executor.once.count; i++) {
+        const struct once_session *session = machine->executor.once.heap[i];
+        if (has_exclusive_results(session) &&
+            (machine->catalog.slots.n_splits == 0 ||
+             catalog_owns(&machine->catalog, once_payer_name(session->payer)))) {
+            sum += session->expires_at_ms;
+        }
+    }
+    return sum;
+}
+
+/* Covers everything except the expiry times of sessions with exclusive results. */
+static uint64_t digest_sessions(const struct once *once) {
+    uint64_t digest = 0;
+    for (size_t i = 0; i < once->count; i++) {
+        const struct once_session *session = once->heap[i];
+        uint64_t hash = digest_mix(session->seed ^ once_stored_ttl(session));
+        hash = digest_mix(hash ^ (session->payer != NULL ? session->payer->seed : 0));
+        hash = digest_mix(hash ^ (has_exclusive_results(session) ? 0 : session->expires_at_ms));
+        digest += digest_mix(hash ^ session->low);
+        for (unsigned c = 0; c < session->n_chunks; c++) {
+            for (unsigned r = 0; r < session->chunks[c]->count; r++) {
+                digest += session->chunks[c]->results[r].hash;
+            }
+        }
+    }
+    return digest;
+}
+
 static struct contents contents_of(const struct machine *machine) {
     return (struct contents){.digest = machine->catalog.state.digest -
                                        machine->executor.once.counted_digest,
                              .keys = machine->catalog.state.keys,
                              .bytes = machine->catalog.state.used_bytes,
-                             .projects = machine->catalog.projects.count};
+                             .projects = machine->catalog.projects.count,
+                             .exclusive_expiry = sum_exclusive_expiry(machine)};
 }
 
 static bool add_up(struct contents whole, struct contents a, struct contents b) {
     return whole.digest == a.digest + b.digest && whole.keys == a.keys + b.keys &&
-           whole.bytes == a.bytes + b.bytes && whole.projects == a.projects + b.projects;
+           whole.bytes == a.bytes + b.bytes && whole.projects == a.projects + b.projects &&
+           whole.exclusive_expiry == a.exclusive_expiry + b.exclusive_expiry;
 }
 
 static void check_sides(unsigned number, const struct side *parent, const struct side *child) {
@@ -172,6 +212,9 @@ static void check_sides(unsigned number, const struct side *parent, const struct
     }
     if (parent->after.keys > 0 && child->after.keys > 0) {
         cover("splits with keys on both sides added up");
+    }
+    if (parent->before.exclusive_expiry > 0) {
+        cover("splits with results that only one side keeps");
     }
 }
 
@@ -190,7 +233,7 @@ static void note_split(const struct machine *machine, struct contents before) {
         (struct side){.is_seen = true,
                       .before = before,
                       .after = contents_of(machine),
-                      .sessions = machine->executor.once.digest,
+                      .sessions = digest_sessions(&machine->executor.once),
                       .clock_ms = machine->catalog.state.clock_ms};
     if (both[0].is_seen && both[1].is_seen) {
         check_sides(child, &both[0], &both[1]);
