@@ -145,7 +145,7 @@ test("a node's memory is listed by kind and by project, and adds up to its total
         await ledger.getByText("Memory by kind and project").click();
         assert.deepEqual(await ledger.locator("dt").allTextContents(), ["a new kind", "idempotency sessions", "other", long_name, "blog 2024"]);
         assert.deepEqual((await ledger.locator("dd").allTextContents()).map(parseFloat), [200, 20, 80, 150, 2]);
-        assert.match(await page.getByRole("meter", { name: "Memory" }).first().getAttribute("class"), /critical/);
+        assert.equal(await page.getByRole("meter", { name: "Memory" }).first().getAttribute("class"), "bar critical");
         await inspectLayouts(page, "memory");
         Object.assign(node, { memory_kinds: [{ kind: "peers", bytes: 300 }], memory_holders: [] });
         await sees(page, "No project holds much memory.");
