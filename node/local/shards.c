@@ -26,6 +26,7 @@ struct shards {
     struct shard_set awake;
     struct shard_set with_events;
     struct replay_budget replay;
+    struct once_pool once_pool;
     struct death_options deaths;
     uint64_t request_budget_bytes;
     struct row_budget rows_budget;
@@ -260,6 +261,7 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .port = shards->port.shard,
                                   .deaths = &shards->deaths,
                                   .replay = &shards->replay,
+                                  .once_pool = &shards->once_pool,
                                   .with_events = &shards->with_events,
                                   .snapshot_log_bytes = config->snapshot_log_bytes,
                                   .trailing_entries = (unsigned)config->trailing_entries,
@@ -391,7 +393,15 @@ uint64_t shards_tick_groups(struct shards *shards, uint64_t now_ms, uint64_t hea
     return earliest(shards->due_block_ms, 0, count_blocks(shards));
 }
 
+static void update_once_pool(struct shards *shards) {
+    shards->once_pool = once_pool_make(shards->request_budget_bytes, shards->count);
+    SHARD_SET_EACH (i, &shards->active) {
+        once_pool_add_replica(&shards->once_pool, shards->replicas[i].state.session_memory_bytes);
+    }
+}
+
 void shards_tick(struct shards *shards, uint64_t now_ms) {
+    update_once_pool(shards);
     SHARD_SET_EACH (i, &shards->active) {
         shard_set_add(&shards->awake, i); /* so that the group learns the time */
         if (shards->local->is_started) {

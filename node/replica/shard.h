@@ -8,6 +8,7 @@
 #pragma once
 
 #include "node/replica/cluster_time.h"
+#include "node/replica/once_pool.h"
 #include "node/worker/deaths.h"
 #include "node/worker/workers_uv.h"
 #include "raft/core/group.h"
@@ -104,6 +105,7 @@ struct shard_options {
     struct shard_port port;
     const struct death_options *deaths;
     struct replay_budget *replay;
+    const struct once_pool *once_pool;
     struct shard_set
         *with_events; /* contains this shard while it has events for shard_take_event() */
     uint64_t snapshot_log_bytes; /* a shard's share of shard_log_budget() */

@@ -154,6 +154,11 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
         if (shard->state.level >= MACHINE_LEVEL_7) {
             command_batch_set_share(batches[i]->data, workers_share_shift(shard->options.workers));
         }
+        if (shard->state.level >= MACHINE_LEVEL_8) {
+            command_batch_set_once_bytes(
+                batches[i]->data,
+                once_pool_limit(shard->options.once_pool, shard->state.session_memory_bytes));
+        }
     }
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
                                 : group_propose(shard->group, now_ms, batches, n, first);

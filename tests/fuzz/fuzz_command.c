@@ -45,6 +45,9 @@ static void try_batch(struct slice bytes) {
     command_batch_begin(&again, batch.time_ms, batch.default_quota);
     command_batch_set_budget(again.data, batch.budget_bytes);
     command_batch_set_share(again.data, batch.share_shift);
+    if (batch.once_bytes != 0) {
+        command_batch_set_once_bytes(again.data, batch.once_bytes);
+    }
     bool is_good = true;
     for (unsigned i = 0; i < batch.count && is_good; i++) {
         struct gateway_request_id request_id;

@@ -10,11 +10,12 @@ enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
 enum { BATCH_VERSION_MASK = 15, BATCH_SHARE_SHIFT = 4 };
 enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, REQUEST_ID_SIZE = 4 + 8 + 8 };
 enum { BATCH_BUDGET_AT = BATCH_COUNT_AT - 1 };
+enum { BATCH_ONCE_AT = BATCH_BUDGET_AT - 1, BATCH_ONCE_SHIFT = 3, BATCH_ONCE_STEP_MAX = 31 };
 enum { PREDECESSORS_LEVEL = 8 }; /* the feature level of ONCE ... AFTER */
-#define BATCH_QUOTA_MASK (UINT64_MAX >> 8)
+#define BATCH_QUOTA_MASK (UINT64_MAX >> 13)
 
 static_assert(COMMAND_FRAME_SIZE == 4 + REQUEST_ID_SIZE, "a frame is its size and its request ID");
-static_assert(LIMIT_QUOTA_MAX <= BATCH_QUOTA_MASK, "no release has used the byte of the budget");
+static_assert(LIMIT_QUOTA_MAX <= BATCH_QUOTA_MASK, "no release has used the bits above the quota");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
 #define TOKEN_ARGS "nnth"
@@ -719,6 +720,22 @@ void command_batch_set_share(uint8_t *batch, unsigned share_shift) {
     batch[0] = (uint8_t)((batch[0] & BATCH_VERSION_MASK) | share_shift << BATCH_SHARE_SHIFT);
 }
 
+/* The steps from 1 on are 2, 2.5, 3, 4, 5, 6, 8 MiB and so on, up to 2 GiB. */
+static uint64_t once_bytes_of_step(unsigned step) {
+    return step == 0 ? 0 : (4 + (step - 1) % 3) * (MIB / 2) << (step - 1) / 3;
+}
+
+void command_batch_set_once_bytes(uint8_t *batch, uint64_t bytes) {
+    unsigned step = 1;
+    for (unsigned stride = 16; stride > 0; stride /= 2) {
+        bool fits =
+            step + stride <= BATCH_ONCE_STEP_MAX && once_bytes_of_step(step + stride) <= bytes;
+        step += fits ? stride : 0;
+    }
+    unsigned quota_bits = batch[BATCH_ONCE_AT] & ((1U << BATCH_ONCE_SHIFT) - 1);
+    batch[BATCH_ONCE_AT] = (uint8_t)(quota_bits | step << BATCH_ONCE_SHIFT);
+}
+
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms) {
     ASSERT(batch.size >= COMMAND_BATCH_HEADER_SIZE &&
            (batch.data[0] & BATCH_VERSION_MASK) == BATCH_VERSION);
@@ -779,14 +796,15 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     }
     enum error_code code = check_frames(reader, count, error);
     if (code == ERROR_NONE) {
-        *batch =
-            (struct command_batch){time_ms,
-                                   default_quota,
-                                   count,
-                                   bytes.data[0] >> BATCH_SHARE_SHIFT,
-                                   reader,
-                                   (int64_t)(wall_ms - time_ms),
-                                   (uint64_t)bytes.data[BATCH_BUDGET_AT] * COMMAND_BUDGET_UNIT};
+        *batch = (struct command_batch){
+            time_ms,
+            default_quota,
+            count,
+            bytes.data[0] >> BATCH_SHARE_SHIFT,
+            reader,
+            (int64_t)(wall_ms - time_ms),
+            (uint64_t)bytes.data[BATCH_BUDGET_AT] * COMMAND_BUDGET_UNIT,
+            once_bytes_of_step(bytes.data[BATCH_ONCE_AT] >> BATCH_ONCE_SHIFT)};
     }
     return code;
 }

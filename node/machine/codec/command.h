@@ -4,7 +4,8 @@
  *
  *     u8   version (1, or 2 from feature level 5 on); from level 7, bits 4 to 7 have share_shift
  *     u64  cluster time of the leader, milliseconds since the Unix epoch
- *     u56  default quota in bytes for projects that this batch creates
+ *     u51  default quota in bytes for projects that this batch creates
+ *     u5   memory for idempotency sessions, on a logarithmic scale; 0 below feature level 8
  *     u8   memory budget of each command, in units of COMMAND_BUDGET_UNIT; 0 below feature level 6
  *     u16  number of commands (0: a tick that only moves the clock)
  *     then for each command:
@@ -260,6 +261,7 @@ struct command_batch {
     struct reader rest;
     int64_t lag_ms;        /* wall time minus time_ms */
     uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
+    uint64_t once_bytes;   /* for the shard's idempotency sessions; 0 if they have no limit */
 };
 
 void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
@@ -278,6 +280,8 @@ void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 void command_batch_set_budget(uint8_t *batch, uint64_t bytes);
 /* Needs feature level 7. */
 void command_batch_set_share(uint8_t *batch, unsigned share_shift);
+/* Needs feature level 8. The size is rounded down by up to a quarter, but to at least 2 MiB. */
+void command_batch_set_once_bytes(uint8_t *batch, uint64_t bytes);
 /* Returns a copy of a finished batch that also records the wall time. */
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
 size_t command_batch_size_without_wall(struct slice batch);

@@ -261,8 +261,8 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     if (batch.share_shift != 0) {
         context.share_bytes = (int64_t)budget_share_bytes(batch.budget_bytes, batch.share_shift);
         context.unreserved_bytes += context.share_bytes; /* for the write that fills the entry */
-        context.once_bytes = budget_once_bytes(batch.budget_bytes, batch.share_shift);
     }
+    context.once_bytes = batch.once_bytes;
     context.index = entry->index;
     context.default_quota = batch.default_quota;
     context.budget_bytes = batch.budget_bytes;

@@ -96,6 +96,12 @@ static bool may_use_memory(const struct operation_context *context, struct slice
     return false;
 }
 
+/* Returns the size that decides whether a payer may open a session, or store a result in an empty
+ * one. It omits the results, so that those of idle clients do not lock out the payer's others. */
+static uint64_t footprint_without_results(const struct once_usage *own) {
+    return own->sessions * ONCE_SESSION_FOOTPRINT;
+}
+
 /* Sets an error result unless the payer's fair share allows another write. A session from before
  * fair shares is charged to the first payer that writes with it. */
 static bool check_fair_share(const struct operation_context *context, struct once_session *session,
@@ -107,8 +113,10 @@ static bool check_fair_share(const struct operation_context *context, struct onc
         struct slice name = once_payer_name(payer);
         /* The client cannot acknowledge the session's other results before it has this one. */
         bool unblocks = sequence == session->low && session->n_chunks > 0;
+        uint64_t own =
+            session->n_chunks > 0 ? payer->use.footprint : footprint_without_results(&payer->use);
         return may_store_result(once, name, &payer->use, result) &&
-               (unblocks || may_use_memory(context, name, payer->use.footprint, result));
+               (unblocks || may_use_memory(context, name, own, result));
     }
     struct slice name = payer_of(command);
     struct once_usage own = once_payers_usage(&once->payers, name);
@@ -154,7 +162,7 @@ static struct once_session *add_session(const struct operation_context *context,
     }
     const struct once_usage own = once_payers_usage(&once->payers, payer);
     if (shares && (!may_have_session(once, payer, own.sessions, result) ||
-                   !may_use_memory(context, payer, own.footprint, result))) {
+                   !may_use_memory(context, payer, footprint_without_results(&own), result))) {
         return NULL;
     }
     struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);

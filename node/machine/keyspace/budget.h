@@ -53,14 +53,6 @@ static inline uint64_t budget_share_bytes(uint64_t budget_bytes, unsigned share_
     return bytes < THRESHOLD(SHARE_BYTES_MAX) ? bytes : THRESHOLD(SHARE_BYTES_MAX);
 }
 
-/* The memory for a shard's idempotency sessions. All shards together get up to half of one budget.
- */
-static inline uint64_t budget_once_bytes(uint64_t budget_bytes, unsigned share_shift) {
-    enum { ONCE_BYTES_MIN = 2 << 20 };
-    uint64_t bytes = 2 * budget_bytes >> share_shift;
-    return bytes > ONCE_BYTES_MIN ? bytes : ONCE_BYTES_MIN;
-}
-
 static inline bool budget_covers_all_types(const struct budget *budget) {
     return budget->total.max_bytes != 0;
 }

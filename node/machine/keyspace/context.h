@@ -25,7 +25,7 @@ struct operation_context {
     uint64_t now_ms;
     uint64_t default_quota; /* of the projects that the entry creates */
     uint64_t budget_bytes;  /* of each request; 0 selects the rules of level 5 (budget.h) */
-    uint64_t once_bytes;    /* budget_once_bytes(), or 0 if the entry records no share */
+    uint64_t once_bytes;    /* the memory for the shard's sessions, or 0 for no limit */
 
     /* These carry over from one request of an entry to the next. */
     int64_t entry_bytes; /* the finished requests' rows and results, less their commands */

@@ -454,6 +454,23 @@ TEST(a_tick_is_a_batch_without_commands) {
     buffer_free(&bytes);
 }
 
+TEST(a_batch_records_the_memory_for_sessions_beside_any_quota) {
+    struct buffer bytes = {0};
+    struct command_batch batch;
+    command_batch_begin(&bytes, 9, LIMIT_QUOTA_MAX | (LIMIT_QUOTA_MAX - 1));
+    assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
+    assert_int_equal(batch.once_bytes, 0);
+    for (uint64_t size = 8 * GIB; size > MIB / 2; size -= size / 16) {
+        uint64_t clamped = size < 2 * MIB ? 2 * MIB : size > 2 * GIB ? 2 * GIB : size;
+        command_batch_set_once_bytes(bytes.data, size);
+        assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
+        assert_in_range(batch.once_bytes, clamped / 4 * 3, clamped);
+        assert_int_equal(batch.default_quota, LIMIT_QUOTA_MAX | (LIMIT_QUOTA_MAX - 1));
+        assert_int_equal(batch.budget_bytes, 0);
+    }
+    buffer_free(&bytes);
+}
+
 TEST(a_batch_can_record_the_wall_time) {
     struct buffer bytes = make_batch();
     struct command_batch plain;

@@ -311,7 +311,7 @@ static bool fill_session(const char *project, unsigned session) {
         add_incr_by(project, &f.batch, session, 2 + 64 * i, 0, "n");
     }
     command_batch_set_budget(f.batch.data, 4 * COMMAND_BUDGET_UNIT);
-    command_batch_set_share(f.batch.data, 5);
+    command_batch_set_once_bytes(f.batch.data, 4 * MIB);
     fixture_apply(&f);
     return f.results[SESSION_RESULTS - 1].kind == RESULT_INTEGER;
 }

@@ -234,7 +234,7 @@ static void raise_to(unsigned level) {
 /* Applies the batch as an entry that allows SHARD_BYTES for sessions. */
 static void apply_on_small_node(void) {
     command_batch_set_budget(f.batch.data, 4 * COMMAND_BUDGET_UNIT);
-    command_batch_set_share(f.batch.data, 5);
+    command_batch_set_once_bytes(f.batch.data, SHARD_BYTES);
     fixture_apply(&f);
 }
 
@@ -272,10 +272,30 @@ TEST_WITH(sessions_share_the_memory_that_the_entry_allows, setup, teardown) {
     add_incr_by("greedy", &f.batch, 1, 65000, 65000, "n");
     add_incr_by("greedy", &f.batch, 2, 65000, 65000, "n");
     apply_on_small_node();
-    expect_error(&f.results[0], ERROR_BUSY);
+    assert_int_not_equal(f.results[0].kind, RESULT_ERROR);
     expect_error(&f.results[1], ERROR_BUSY);
     assert_int_equal(f.results[2].kind, RESULT_INTEGER);
     assert_int_equal(f.results[4].kind, RESULT_INTEGER);
+    fixture_recount(&f);
+}
+
+TEST_WITH(a_payer_at_its_limit_can_use_a_bounded_number_of_new_sessions, setup, teardown) {
+    raise_to(MACHINE_LEVEL_8);
+    unsigned first = 0;
+    while (fill_session("greedy", first++) == 0) {
+    }
+    unsigned session = first;
+    do {
+        begin();
+        add_open_by("greedy", COMMAND_TOKEN_OPEN, session, TTL_MS);
+        add_incr_by("greedy", &f.batch, session, 1, 0, "n");
+        add_incr_by("greedy", &f.batch, session++, 2, 0, "n");
+        apply_on_small_node();
+        assert_int_equal(f.results[2].kind, RESULT_ERROR);
+    } while (f.results[1].kind == RESULT_INTEGER);
+    assert_true(session - first > 1000);
+    assert_true(machine_state(f.machine).session_memory_bytes < SHARD_BYTES / 3 * 2);
+    assert_int_equal(fill_session("neighbor", session), 0);
     fixture_recount(&f);
 }
 
@@ -287,7 +307,7 @@ TEST_WITH(a_shard_that_was_filled_at_level_7_admits_other_projects, setup, teard
     assert_true(machine_state(f.machine).session_memory_bytes > SHARD_BYTES);
     raise_to(MACHINE_LEVEL_8);
     assert_int_equal(fill_session("neighbor", 1000), 0);
-    assert_int_equal(fill_session("greedy", 45), 1000);
+    assert_int_equal(fill_session("greedy", 45), 999); /* An empty session takes one result. */
 }
 
 TEST_WITH(sessions_without_a_payer_take_no_memory_from_the_shares, setup, teardown) {

@@ -235,7 +235,11 @@ static void disturb_twin(void) {
 static void replicate(struct buffer *payload) {
     unsigned level = replicas_state().level;
     command_batch_set_budget(payload->data, level >= MACHINE_LEVEL_6 ? COMMAND_BUDGET_UNIT : 0);
-    command_batch_set_share(payload->data, level >= MACHINE_LEVEL_7 && prng_below(&prng, 8) == 0);
+    bool is_limited = level >= MACHINE_LEVEL_7 && prng_below(&prng, 8) == 0;
+    command_batch_set_share(payload->data, is_limited);
+    if (is_limited && level >= MACHINE_LEVEL_8) {
+        command_batch_set_once_bytes(payload->data, 0);
+    }
     struct machine_events events = {.limit_bytes = ALL_EVENTS_BYTES};
     struct buffer outcome = apply(&primary, buffer_slice(payload), &events);
     buffer_put_u64(&unflushed, machine_applied_index(primary.machine));
