@@ -309,3 +309,13 @@ uint64_t fs_free_bytes(const char *path) {
     struct fs_space space;
     return fs_get_space(path, &space) == 0 ? space.free_bytes : UINT64_MAX;
 }
+
+bool fs_may_fit(const char *path, uint64_t size) {
+    struct statvfs disk;
+    if (statvfs(path, &disk) != 0 || disk.f_blocks == 0) {
+        return true;
+    }
+    /* Root may also use the reserved blocks. */
+    uint64_t blocks = geteuid() == 0 && disk.f_bfree > disk.f_bavail ? disk.f_bfree : disk.f_bavail;
+    return blocks * disk.f_frsize >= size;
+}

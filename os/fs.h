@@ -96,3 +96,5 @@ struct fs_space {
 int fs_get_space(const char *path, struct fs_space *space);
 /* Returns UINT64_MAX if the file system does not report its free space. */
 uint64_t fs_free_bytes(const char *path);
+/* Returns false only if the file system reports too little space for this process. */
+bool fs_may_fit(const char *path, uint64_t size);

@@ -78,6 +78,10 @@ int log_file_prepare_step(const char *dir, struct log_spare *spare, uint64_t siz
     if (spare->file < 0) {
         bool fill = true;
         *filled = 0;
+        /* An allocation takes all free space before it fails, so other writes would fail too. */
+        if (!fs_may_fit(dir, size)) {
+            return -ENOSPC;
+        }
         spare->file = begin_file(dir, spare->name, size, &fill);
         return spare->file < 0 ? spare->file : 0;
     }

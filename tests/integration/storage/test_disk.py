@@ -231,6 +231,19 @@ class FullDiskTest(ClusterTest):
         cluster.wait_caught_up()
         self.assertEqual(cluster[3].call("DBSIZE"), 0)
 
+    def test_no_room_for_another_log_segment(self):
+        """The log's attempts to prepare a segment leave the free space to the rest of the node."""
+        cluster = self.make_cluster(1, shards=4, segment_size="64MiB", min_free_disk="16MiB")
+        node = cluster[1]
+        cluster.disks.append(SmallDisk(node.data, 120))
+        cluster.start()
+        for number in range(1, 11):
+            node.kill()
+            node.start()
+            cluster.wait_ready()
+            self.assertEqual(node.call("INCR", "starts"), number)
+        self.assertNotIn("disk nearly full", node.log())
+
     def test_one_follower_full(self):
         """One full disk does not stop the cluster; the node catches up when it has space again."""
         cluster, disks = self._cluster_on_small_disks({3})
