@@ -268,6 +268,13 @@ static bool loses_only_discarded(const struct recovery *recovery, const ikv_valu
              cli_field_number(shard, "known_commit") <= cli_field_number(shard, "last_index")));
 }
 
+/* No replica can have applied an invalid operation, but a node with more memory can have applied a
+ * fatal one. The survivors cannot tell, because the log holds requests and not their results. */
+static bool may_change_results(const struct recovery *recovery, const ikv_value *shard) {
+    return discards(shard) && !field_is(shard, "cause", "invalid") &&
+           list_of(recovery, "lost")->size > 0;
+}
+
 static void print_loss(struct cli *cli, const ikv_value *shard) {
     uint64_t last = cli_field_number(shard, "last_index");
     uint64_t committed = cli_field_number(shard, "known_commit");
@@ -324,6 +331,12 @@ static void print_copy(const struct recovery *recovery, const ikv_value *shard) 
         cli_print(cli, "  loses:    no other valid write\n");
     } else {
         print_loss(cli, shard);
+    }
+    if (may_change_results(recovery, shard)) {
+        cli_print(cli,
+                  "  WARNING:  if a lost node has applied this operation, later acknowledged\n"
+                  "            writes can get other results or take effect twice. If you can,\n"
+                  "            start the lost nodes instead of confirming this plan.\n");
     }
     if (cli_field_number(shard, "verified") == 0 && !field_is(shard, "source", "corrupt_replica")) {
         cli_print(cli, "  This copy is NOT VERIFIED, because its node runs an older release.\n");
@@ -403,6 +416,7 @@ static void put_json_discard(const struct recovery *recovery, const ikv_value *s
     json_put_unsigned(out, "operation", cli_field_number(shard, "operation"));
     json_put_text(out, "project", discarded_project(recovery, shard));
     json_put_message(out, "cause", cli_field_text(shard, "cause"));
+    json_put_bool(out, "may_change_results", may_change_results(recovery, shard));
     json_close(out, '}');
 }
 

@@ -207,11 +207,25 @@ class FatalEntryTest(BadEntries):
         node.stop()
         self.assert_verify_fails(node, "ended the process")
         self.supervise(node)
-        self.discard()
+        self.assertNotIn("WARNING", self.kv("cluster", "recover", "--discard", expect=NO)[0])
+        self.assertFalse(self.discard()["shards"][0]["discards"]["may_change_results"])
         self.assert_keys(node, "before", "first", "last")
         self.assertEqual(list(Path(node.data).glob("bad-entry*")), [])
         self.wait_backups(self.target, 2)
         self.assert_archive_continues("before", "first", "last")
+
+    @long
+    def test_the_plan_advises_starting_a_lost_node_instead(self):
+        cluster = self.begin(shards=1)
+        self.crash([*FATAL[:-1], ["DEL", *range(36)], ["SET", "kept", 1], ["EXEC"]])
+        self.supervise(cluster[1], cluster[2])
+        shown = " ".join(self.kv("cluster", "recover", "--discard", expect=NO)[0].split())
+        self.assertIn("node 3: lost", shown)
+        self.assertRegex(shown, "WARNING: .* other results or take effect twice.* start the lost")
+        self.assertTrue(self.plan("--discard")["shards"][0]["discards"]["may_change_results"])
+
+        cluster[3].start()  # It has no memory limit, so it applies the operation.
+        self.assert_keys(cluster[3], "before", "kept")
 
     @big
     def test_two_operations_on_three_nodes_and_a_restore(self):
