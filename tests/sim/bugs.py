@@ -820,6 +820,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "unfit-leader-stays": (
         "only a full disk makes a leader yield", "node/cluster/fitness/succession.c",
         ".own_faults = faults};", ".own_faults = faults & FITNESS_DISK_LOW};"),
+    "slow-voters-count": (
+        "a leader yields although no quorum can store its votes in time",
+        "scenario/a_leader_yields_only_if_a_quorum", "node/cluster/fitness/succession.c",
+        "if (assessment_votes_slowly(assessment, voter)) {",
+        "if (voter == assessment->self && (candidates->own_faults & FITNESS_DISK_STALLED) != 0) {"),
     "slew-follows-one-clock": (
         "cluster time follows a single wall clock that is ahead",
         "scenario/slew_ignores", "node/replica/wall_time.c",

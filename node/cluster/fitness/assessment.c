@@ -170,11 +170,27 @@ uint64_t assessment_unstable_ms(const struct assessment *assessment) {
                : 0;
 }
 
+/* A write is slow if it outlasts a candidate, which waits for at most two election timeouts. A
+ * pause of the event loop hides how long a write took, and then the previous verdict stands. Call
+ * this before measure_log() forgets a write that has just ended. */
+static void judge_latest_write(struct assessment *assessment,
+                               const struct assessment_input *input) {
+    uint64_t n_ended = input->log_batches - assessment->log_batches;
+    uint64_t limit_ms = 2 * assessment->unit_ms + assessment->log_allowance_ms;
+    uint64_t earliest_start_ms = n_ended > 1 ? assessment->now_ms : assessment->log_since_ms;
+    if (n_ended > 0 && input->now_ms - earliest_start_ms < limit_ms) {
+        assessment->slow_log_until_ms = 0;
+    } else if (assessment->log_wait_ms >= limit_ms) {
+        assessment->slow_log_until_ms = input->now_ms + FITNESS_SLOW_LOG_MS;
+    }
+}
+
 /* A log that waits for disk space is not stalled, because freeing space helps it. */
 static void measure_log(struct assessment *assessment, const struct assessment_input *input) {
     if (input->log_queued_bytes == 0 || input->log_batches != assessment->log_batches ||
         input->log_lacks_space) {
         assessment->log_wait_ms = 0;
+        assessment->log_since_ms = input->now_ms;
     } else {
         if (assessment->log_wait_ms == 0) {
             assessment->log_allowance_ms = input->log_queued_bytes / LOG_BYTES_PER_MS;
@@ -202,6 +218,7 @@ static unsigned lasting_problems(const struct assessment *assessment,
 }
 
 void assessment_update(struct assessment *assessment, const struct assessment_input *input) {
+    judge_latest_write(assessment, input);
     measure_log(assessment, input);
     assessment->now_ms = input->now_ms;
     assessment->missing_links_ms =
@@ -251,6 +268,7 @@ void assessment_take_message(struct assessment *assessment, struct fitness_messa
                                         .is_on_probation = now_ms < assessment->probation_until_ms,
                                         .uptime_ms = now_ms - assessment->started_ms,
                                         .interval_ms = now_ms - assessment->sent_ms};
+    message->votes_slowly = assessment_votes_slowly(assessment, assessment->self);
     message->recent_relapses = (uint8_t)count_relapses_within(assessment, FITNESS_RECENT_MS);
     message->longest_wait_ms = longest_ms[0] > longest_ms[1] ? longest_ms[0] : longest_ms[1];
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
@@ -327,6 +345,16 @@ unsigned assessment_successor_faults(const struct assessment *assessment, uint64
     /* If the best-connected node is out of reach, a successor with more links is still a gain. */
     unsigned faults = peer->latest.faults & ~(own_faults & FITNESS_MISSING_LINKS);
     return faults | (own_faults & shared_problems(assessment, peer));
+}
+
+/* A node of release 7b reports only the fault. */
+bool assessment_votes_slowly(const struct assessment *assessment, uint64_t node) {
+    if (node == assessment->self) {
+        return assessment->now_ms < assessment->slow_log_until_ms;
+    }
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    return peer != NULL &&
+           (peer->latest.votes_slowly || (peer->latest.faults & FITNESS_DISK_STALLED) != 0);
 }
 
 /* Just after a pause, the peer may not have noticed its own relapse yet. */

@@ -27,6 +27,9 @@ enum {
     FITNESS_RECENT_RELAPSES_MAX = 40,
     FITNESS_UNSTABLE_RELAPSES = 3,
     FITNESS_UNSTABLE_MS = 20000,
+    /* An idle log counts as slow for this long after a slow write. This outlasts the instability
+     * that such writes cause, which would otherwise start an election when the clients pause. */
+    FITNESS_SLOW_LOG_MS = FITNESS_UNSTABLE_MS + FITNESS_MEMORY_MS,
     FITNESS_FAULT_KINDS = 6
 };
 
@@ -55,6 +58,8 @@ struct assessment {
     uint64_t log_wait_ms;        /* how long the log has been writing without finishing a batch */
     uint64_t log_allowance_ms;   /* the part of that time which the size of the batch explains */
     uint64_t longest_wait_ms[2]; /* in this period of FITNESS_MEMORY_MS, and in the previous one */
+    uint64_t log_since_ms;       /* when `log_wait_ms` was last 0 */
+    uint64_t slow_log_until_ms;  /* 0 after a quick write */
     uint64_t missing_links_ms;
     unsigned relapses;
     uint64_t relapsed_ms[FITNESS_RECENT_RELAPSES_MAX]; /* newest first; 0 for none */
@@ -96,6 +101,9 @@ unsigned assessment_peer_faults(const struct assessment *assessment, uint64_t no
 /* Returns the peer's faults, and those of `own_faults` that it would probably have too. */
 unsigned assessment_successor_faults(const struct assessment *assessment, uint64_t node,
                                      unsigned own_faults);
+/* Whether the node, which may be this one, would probably store a vote only after the candidate has
+ * given up. Unlike a fault, this persists between the writes of a disk that is always slow. */
+bool assessment_votes_slowly(const struct assessment *assessment, uint64_t node);
 /* Whether the peer may be given a shard merely to balance the load. */
 bool assessment_peer_may_lead(const struct assessment *assessment, uint64_t node,
                               bool waives_probation);

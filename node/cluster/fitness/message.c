@@ -1,6 +1,6 @@
 #include "node/cluster/fitness/message.h"
 
-enum { FLAG_SYMPTOM_NOW = 1, FLAG_PROBATION = 2 };
+enum { FLAG_SYMPTOM_NOW = 1, FLAG_PROBATION = 2, FLAG_VOTES_SLOWLY = 4 };
 
 static_assert(LIMIT_NODES <= UINT8_MAX, "the number of links is a byte");
 
@@ -8,7 +8,8 @@ void fitness_message_encode(const struct fitness_message *message, struct buffer
     buffer_put_u8(out, message->faults);
     buffer_put_u8(out, message->symptoms);
     buffer_put_u8(out, (uint8_t)((message->has_symptom_now ? FLAG_SYMPTOM_NOW : 0) |
-                                 (message->is_on_probation ? FLAG_PROBATION : 0)));
+                                 (message->is_on_probation ? FLAG_PROBATION : 0) |
+                                 (message->votes_slowly ? FLAG_VOTES_SLOWLY : 0)));
     buffer_put_u8(out, message->recent_relapses);
     buffer_put_u64(out, message->longest_wait_ms);
     buffer_put_u64(out, message->uptime_ms);
@@ -27,6 +28,7 @@ bool fitness_message_decode(struct slice bytes, struct fitness_message *message)
     uint8_t flags = reader_u8(&reader);
     message->has_symptom_now = (flags & FLAG_SYMPTOM_NOW) != 0;
     message->is_on_probation = (flags & FLAG_PROBATION) != 0;
+    message->votes_slowly = (flags & FLAG_VOTES_SLOWLY) != 0;
     message->recent_relapses = reader_u8(&reader);
     message->longest_wait_ms = reader_u64(&reader);
     message->uptime_ms = reader_u64(&reader);

@@ -1,8 +1,8 @@
 /* The message in which a node tells its peers how fit it is to lead. Pure.
  *
- * PEER_MESSAGE_FITNESS: u8 faults, u8 symptoms, u8 flags (1 has a symptom now, 2 on probation),
- * u8 recent relapses, u64 longest_wait_ms, u64 uptime_ms, u64 interval_ms, u8 n, and n times
- * { u32 node, u8 is_mutual }. A receiver ignores further flags and bytes. */
+ * PEER_MESSAGE_FITNESS: u8 faults, u8 symptoms, u8 flags (1 has a symptom now, 2 on probation,
+ * 4 votes slowly), u8 recent relapses, u64 longest_wait_ms, u64 uptime_ms, u64 interval_ms, u8 n,
+ * and n times { u32 node, u8 is_mutual }. A receiver ignores further flags and bytes. */
 #pragma once
 
 #include "base/bytes.h"
@@ -28,6 +28,7 @@ struct fitness_message {
     uint8_t symptoms; /* includes the faults, and the recent signs of one */
     bool has_symptom_now;
     bool is_on_probation;
+    bool votes_slowly; /* see assessment_votes_slowly() */
     uint8_t recent_relapses;
     uint64_t longest_wait_ms; /* of the recent writes to the log */
     uint64_t uptime_ms;

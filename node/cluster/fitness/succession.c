@@ -22,13 +22,15 @@ static unsigned faults_of(const struct candidates *candidates, uint64_t node) {
 /* A vote has to be written to disk. */
 static bool can_vote_for(const struct candidates *candidates, uint64_t voter, uint64_t successor) {
     const struct assessment *assessment = candidates->assessment;
+    if (assessment_votes_slowly(assessment, voter)) {
+        return false;
+    }
     if (voter == assessment->self) {
-        return (candidates->own_faults & FITNESS_DISK_STALLED) == 0;
+        return true;
     }
     bool answers = group_peer_space(candidates->group, voter) != GROUP_SPACE_UNKNOWN;
-    return (assessment_peer_faults(assessment, voter) & FITNESS_DISK_STALLED) == 0 &&
-           (voter == successor ? answers
-                               : assessment_peer_reaches(assessment, successor, voter, answers));
+    return voter == successor ? answers
+                              : assessment_peer_reaches(assessment, successor, voter, answers);
 }
 
 /* An election that fails would depose a leader that can at least serve reads. */

@@ -526,7 +526,7 @@ int disk_sync(struct disk *disk, struct inode *inode) {
         cover("stalled sync");
     }
     if (thread_current() != NULL) {
-        disk_wait(disk, ns);
+        disk_wait(disk, ns + disk->faults.sync_extra_ns);
         disk_wait_while_held(disk);
         process_io_point();
     }

@@ -64,7 +64,8 @@ struct unsynced_dir_change {
 struct disk_faults {
     uint64_t write_ns; /* mean duration of a call */
     uint64_t sync_ns;
-    double stall; /* probability of a slow sync */
+    uint64_t sync_extra_ns; /* a fixed time that each sync takes in addition */
+    double stall;           /* probability of a slow sync */
     uint64_t stall_ns;
     uint64_t fills_at_bytes; /* An allocation of this size finds the disk full; 0 for never. */
     double write_error;

@@ -124,6 +124,59 @@ SCENARIO_SEEDS(leaders_stay_while_all_disks_are_slow, 3) {
     EXPECT(sum_terms() == terms);
 }
 
+static void set_sync_ms(const struct node *node, uint64_t ms) {
+    node->host->disk->faults.sync_extra_ns = ms * SIM_MS;
+}
+
+static void add_no_fault(struct node *leader) {
+    (void)leader;
+}
+
+static void fill_disk(struct node *leader) {
+    leader->host->disk->capacity = leader->host->disk->used;
+}
+
+static void hang_disk(struct node *leader) {
+    leader->host->disk->faults.holds = true;
+}
+
+static void cut_one_link(struct node *leader) {
+    set_cut(leader->id, leader->id % cluster_options()->n_nodes + 1, true);
+}
+
+/* Every quorum has a slow disk, so an election would leave the shard without a leader for as long
+ * as that lasts. The seeds combine each fault of the leader with each size and speed. The clients
+ * then pause, which hides the slowness, and finally the leader yields to repaired nodes. */
+SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 16) {
+    static void (*const faults[])(struct node *) = {add_no_fault, hang_disk, fill_disk,
+                                                    cut_one_link};
+    unsigned fault = scenario_seed() % 4, n_nodes = scenario_seed() / 4 % 2 == 0 ? 3 : 5;
+    start((struct cluster_options){.n_nodes = n_nodes});
+    struct node *leader = leader_of(0);
+    unsigned fast = (leader->id + n_nodes - 2) % n_nodes + 1;
+    struct conn *conn = conn_open(fast);
+    uint64_t term = group_term(group_of(leader, 0));
+    for (unsigned i = 0; i <= n_nodes / 2; i++) {
+        set_sync_ms(cluster_node((leader->id - 1 + i) % n_nodes + 1),
+                    scenario_seed() <= 8 ? 2000 : 5000);
+    }
+    for (unsigned second = 0; second < 60; second++) {
+        if (second < 40) {
+            conn_send(conn, "INCR a");
+        }
+        if (second == 25) {
+            faults[fault](leader);
+        }
+        run_for_ms(1000);
+        EXPECT(group_term(group_of(cluster_node(fast), 0)) == term);
+    }
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 0);
+    }
+    write_for_ms(fast, 15000);
+    EXPECT(cluster_leader(0) != 0 && (fault == 0 || cluster_leader(0) != leader->id));
+}
+
 /* Every six seconds, a sync takes over a second on all nodes but `broken`. */
 static void write_with_hiccups(const struct node *broken, unsigned n) {
     struct conn *conn = conn_open(other_node(broken != NULL ? broken->id : 0, 0)->id);
