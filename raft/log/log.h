@@ -188,5 +188,8 @@ struct log_stats {
     uint64_t batches;      /* batches written */
     struct histogram sync; /* how long each fdatasync took */
     uint64_t queued_bytes; /* waiting for the log thread */
+
+    uint64_t latest_batch_ms; /* the time to write and sync the latest batch */
+    uint64_t latest_batch_bytes;
 };
 struct log_stats log_stats(struct log *log);

@@ -329,6 +329,8 @@ struct log_stats log_stats(struct log *log) {
         .batches = writer.batches,
         .sync = writer.sync,
         .queued_bytes = log->queued_bytes,
+        .latest_batch_ms = writer.latest_batch_ms,
+        .latest_batch_bytes = writer.latest_batch_bytes,
     };
 }
 

@@ -242,6 +242,7 @@ static void batch_commit(struct log_writer *writer) {
     batch_put_zeros(writer, end - tail->offset - batch_size);
 
     int n = batch_vectors(writer);
+    uint64_t began_ms = clock_monotonic_ms();
     int result = fs_status(fs_write_vectors(tail->file, tail->offset, writer->vectors, n));
     if (result != 0) {
         assert_fatal("cannot write to log segment %016" PRIx32
@@ -259,6 +260,8 @@ static void batch_commit(struct log_writer *writer) {
     }
     count_sync(writer, started_ns);
     writer->stats.batches++;
+    writer->stats.latest_batch_ms = clock_monotonic_ms() - began_ms;
+    writer->stats.latest_batch_bytes = batch_size;
     tail->offset += batch_size;
     tail->sequence++;
     tail->sealed = false;

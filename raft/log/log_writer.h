@@ -67,8 +67,10 @@ void log_op_list_move(struct log_op_list *to, struct log_op_list *from);
 struct log_writer_stats {
     uint64_t syncs;
     uint64_t batches;
-    struct histogram sync;   /* sync durations in microseconds */
-    uint64_t recent_sync_us; /* their exponential moving average */
+    struct histogram sync;    /* sync durations in microseconds */
+    uint64_t recent_sync_us;  /* their exponential moving average */
+    uint64_t latest_batch_ms; /* the time to write and sync the latest batch */
+    uint64_t latest_batch_bytes;
 };
 
 /* Callbacks to the writer's owner. They run on the log thread. */

@@ -170,18 +170,17 @@ uint64_t assessment_unstable_ms(const struct assessment *assessment) {
                : 0;
 }
 
-/* A write is slow if it outlasts a candidate, which waits for at most two election timeouts. A
- * pause of the event loop hides how long a write took, and then the previous verdict stands. Call
- * this before measure_log() forgets a write that has just ended. */
+/* The candidate and then the voter must each write a vote within one election timeout. Call this
+ * before measure_log() notes the new batches. */
 static void judge_latest_write(struct assessment *assessment,
                                const struct assessment_input *input) {
-    uint64_t n_ended = input->log_batches - assessment->log_batches;
-    uint64_t limit_ms = 2 * assessment->unit_ms + assessment->log_allowance_ms;
-    uint64_t earliest_start_ms = n_ended > 1 ? assessment->now_ms : assessment->log_since_ms;
-    if (n_ended > 0 && input->now_ms - earliest_start_ms < limit_ms) {
-        assessment->slow_log_until_ms = 0;
-    } else if (assessment->log_wait_ms >= limit_ms) {
-        assessment->slow_log_until_ms = input->now_ms + FITNESS_SLOW_LOG_MS;
+    uint64_t until_ms = input->now_ms + FITNESS_SLOW_LOG_MS;
+    if (input->log_batches != assessment->log_batches) {
+        uint64_t limit_ms = assessment->unit_ms / 2 + input->latest_batch_bytes / LOG_BYTES_PER_MS;
+        assessment->slow_log_until_ms = input->latest_batch_ms >= limit_ms ? until_ms : 0;
+    } else if (assessment->log_wait_ms >=
+               FITNESS_SYMPTOM_UNITS * assessment->unit_ms + assessment->log_allowance_ms) {
+        assessment->slow_log_until_ms = until_ms;
     }
 }
 
@@ -190,7 +189,6 @@ static void measure_log(struct assessment *assessment, const struct assessment_i
     if (input->log_queued_bytes == 0 || input->log_batches != assessment->log_batches ||
         input->log_lacks_space) {
         assessment->log_wait_ms = 0;
-        assessment->log_since_ms = input->now_ms;
     } else {
         if (assessment->log_wait_ms == 0) {
             assessment->log_allowance_ms = input->log_queued_bytes / LOG_BYTES_PER_MS;

@@ -58,7 +58,6 @@ struct assessment {
     uint64_t log_wait_ms;        /* how long the log has been writing without finishing a batch */
     uint64_t log_allowance_ms;   /* the part of that time which the size of the batch explains */
     uint64_t longest_wait_ms[2]; /* in this period of FITNESS_MEMORY_MS, and in the previous one */
-    uint64_t log_since_ms;       /* when `log_wait_ms` was last 0 */
     uint64_t slow_log_until_ms;  /* 0 after a quick write */
     uint64_t missing_links_ms;
     unsigned relapses;
@@ -72,6 +71,8 @@ struct assessment_input {
     uint64_t now_ms;
     uint64_t elapsed_ms; /* since the previous update, without pauses of this process */
     uint64_t log_batches;
+    uint64_t latest_batch_ms;
+    uint64_t latest_batch_bytes;
     uint64_t log_queued_bytes;
     bool log_lacks_space;
     bool is_disk_low;

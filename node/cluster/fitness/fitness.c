@@ -183,6 +183,8 @@ void fitness_tick(struct fitness *fitness, uint64_t now_ms, bool has_diverged) {
                                            .elapsed_ms =
                                                elapsed_ms < TICK_MAX_MS ? elapsed_ms : TICK_MAX_MS,
                                            .log_batches = stats.batches,
+                                           .latest_batch_ms = stats.latest_batch_ms,
+                                           .latest_batch_bytes = stats.latest_batch_bytes,
                                            .log_queued_bytes = stats.queued_bytes,
                                            .log_lacks_space = !log_has_space(log),
                                            .is_disk_low = disk_usage(fitness->disk)->is_low,

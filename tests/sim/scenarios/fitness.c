@@ -147,9 +147,10 @@ static void cut_one_link(struct node *leader) {
 /* Every quorum has a slow disk, so an election would leave the shard without a leader for as long
  * as that lasts. The seeds combine each fault of the leader with each size and speed. The clients
  * then pause, which hides the slowness, and finally the leader yields to repaired nodes. */
-SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 16) {
+SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 24) {
     static void (*const faults[])(struct node *) = {add_no_fault, hang_disk, fill_disk,
                                                     cut_one_link};
+    static const unsigned sync_ms[] = {600, 1300, 5000};
     unsigned fault = scenario_seed() % 4, n_nodes = scenario_seed() / 4 % 2 == 0 ? 3 : 5;
     start((struct cluster_options){.n_nodes = n_nodes});
     struct node *leader = leader_of(0);
@@ -158,10 +159,11 @@ SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 16) {
     uint64_t term = group_term(group_of(leader, 0));
     for (unsigned i = 0; i <= n_nodes / 2; i++) {
         set_sync_ms(cluster_node((leader->id - 1 + i) % n_nodes + 1),
-                    scenario_seed() <= 8 ? 2000 : 5000);
+                    sync_ms[scenario_seed() / 8 % 3]);
     }
     for (unsigned second = 0; second < 60; second++) {
-        if (second < 40) {
+        /* The quicker disks are idle between these writes. */
+        if (second < 40 && second % 3 == 0) {
             conn_send(conn, "INCR a");
         }
         if (second == 25) {
