@@ -823,8 +823,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "slow-voters-count": (
         "a leader yields although no quorum can store its votes in time",
         "scenario/a_leader_yields_only_if_a_quorum", "node/cluster/fitness/succession.c",
-        "if (assessment_votes_slowly(assessment, voter)) {",
-        "if (voter == assessment->self && (candidates->own_faults & FITNESS_DISK_STALLED) != 0) {"),
+        "&& !has_stopped_serving(candidates)) {",
+        "&& !has_stopped_serving(candidates) && false) {"),
     "slew-follows-one-clock": (
         "cluster time follows a single wall clock that is ahead",
         "scenario/slew_ignores", "node/replica/wall_time.c",

@@ -345,14 +345,12 @@ unsigned assessment_successor_faults(const struct assessment *assessment, uint64
     return faults | (own_faults & shared_problems(assessment, peer));
 }
 
-/* A node of release 7b reports only the fault. */
 bool assessment_votes_slowly(const struct assessment *assessment, uint64_t node) {
     if (node == assessment->self) {
         return assessment->now_ms < assessment->slow_log_until_ms;
     }
     const struct assessed_peer *peer = find_peer(assessment, node);
-    return peer != NULL &&
-           (peer->latest.votes_slowly || (peer->latest.faults & FITNESS_DISK_STALLED) != 0);
+    return peer != NULL && peer->latest.votes_slowly;
 }
 
 /* Just after a pause, the peer may not have noticed its own relapse yet. */

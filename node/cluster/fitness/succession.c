@@ -19,18 +19,25 @@ static unsigned faults_of(const struct candidates *candidates, uint64_t node) {
     return (faults | (is_low ? FITNESS_DISK_LOW : 0U)) & ~candidates->ignored_faults;
 }
 
+/* Such a leader no longer serves even reads, so a doubtful election is the better choice. */
+static bool has_stopped_serving(const struct candidates *candidates) {
+    return (candidates->own_faults & FITNESS_APPLY_STALLED) != 0 &&
+           candidates->assessment->log_wait_ms >= FITNESS_MEMORY_MS;
+}
+
 /* A vote has to be written to disk. */
 static bool can_vote_for(const struct candidates *candidates, uint64_t voter, uint64_t successor) {
     const struct assessment *assessment = candidates->assessment;
-    if (assessment_votes_slowly(assessment, voter)) {
+    if (assessment_votes_slowly(assessment, voter) && !has_stopped_serving(candidates)) {
         return false;
     }
     if (voter == assessment->self) {
-        return true;
+        return (candidates->own_faults & FITNESS_DISK_STALLED) == 0;
     }
     bool answers = group_peer_space(candidates->group, voter) != GROUP_SPACE_UNKNOWN;
-    return voter == successor ? answers
-                              : assessment_peer_reaches(assessment, successor, voter, answers);
+    return (assessment_peer_faults(assessment, voter) & FITNESS_DISK_STALLED) == 0 &&
+           (voter == successor ? answers
+                               : assessment_peer_reaches(assessment, successor, voter, answers));
 }
 
 /* An election that fails would depose a leader that can at least serve reads. */

@@ -179,6 +179,21 @@ SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 24) {
     EXPECT(cluster_leader(0) != 0 && (fault == 0 || cluster_leader(0) != leader->id));
 }
 
+SCENARIO(a_leader_that_serves_nothing_yields_despite_a_slow_voter) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct node *slow = other_node(leader->id, 0);
+    struct conn *conn = conn_open(slow->id);
+    set_sync_ms(slow, 300);
+    hang_disk(leader);
+    hold_jobs(leader, true);
+    for (unsigned second = 0; second < 15; second++) {
+        conn_send(conn, "INCR a");
+        run_for_ms(1000);
+    }
+    EXPECT(cluster_leader(0) != leader->id && cluster_leader(0) != 0);
+}
+
 /* Every six seconds, a sync takes over a second on all nodes but `broken`. */
 static void write_with_hiccups(const struct node *broken, unsigned n) {
     struct conn *conn = conn_open(other_node(broken != NULL ? broken->id : 0, 0)->id);
