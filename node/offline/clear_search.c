@@ -117,7 +117,7 @@ static struct reader nested_commands(const struct command *command) {
 }
 
 /* Whether the command has run nested ones, rather than failed its condition. */
-static bool has_run_nested(const struct command *command, const struct result *result) {
+static bool has_run_nested(const struct command *command, const struct result_view *result) {
     if (command->kind == COMMAND_TRANSACTION) {
         return result->kind == RESULT_RESULTS;
     }
@@ -127,8 +127,37 @@ static bool has_run_nested(const struct command *command, const struct result *r
     return command_is_script_effects(command->kind) && result->kind != RESULT_SCRIPT_CONFLICT;
 }
 
-static void note_deletions(struct clear_search *search, const struct command *command) {
-    for (struct reader keys = reader_make(command->args); keys.rest.size > 0;) {
+static bool expires_at_once(const struct clear_search *search, const struct command *command) {
+    uint64_t now_ms = command->expiry_mode == COMMAND_EXPIRY_AT ? search->batch.time_ms : 0;
+    return command->expiry_mode != COMMAND_EXPIRY_NONE && command->expiry_ms <= now_ms;
+}
+
+/* Whether the command would have removed its first key, had that existed. */
+static bool removes_first_key(const struct clear_search *search, const struct command *command,
+                              const struct result_view *result) {
+    switch (command->kind) {
+    case COMMAND_GETDEL:
+        return true;
+    case COMMAND_SET:
+        return expires_at_once(search, command) &&
+               (command->flags & (COMMAND_FLAG_NX | COMMAND_CONDITIONS)) == 0;
+    case COMMAND_EXPIRE:
+        return expires_at_once(search, command) && command->flags == 0;
+    case COMMAND_GETEX:
+        return expires_at_once(search, command);
+    case COMMAND_BITOP:
+    case COMMAND_SCOMBINE_STORE:
+    case COMMAND_ZCOMBINE_STORE:
+    case COMMAND_ZRANGESTORE:
+        return result->kind == RESULT_INTEGER && result->integer == 0;
+    default:
+        return false;
+    }
+}
+
+static void note_deletions(struct clear_search *search, const struct command *command,
+                           uint32_t n_keys) {
+    for (struct reader keys = reader_make(command->args); n_keys > 0; n_keys--) {
         struct slice key = command_next_arg(&keys);
         if (slice_equal(key, search->marker) && search->marker_ms == 0) {
             search->marker_ms = search->batch.time_ms;
@@ -137,22 +166,50 @@ static void note_deletions(struct clear_search *search, const struct command *co
     }
 }
 
-/* `result` is that of the outermost operation, and is no error. */
-static void examine_command(struct clear_search *search, struct slice bytes,
-                            const struct result *result) {
-    const struct command command = command_view(bytes);
-    if (command.kind == COMMAND_ONCE) {
-        examine_command(search, command_unwrap_once(&command), result);
-    } else if (command.kind == COMMAND_DELETE) {
-        note_deletions(search, &command);
-    } else if (command.kind == COMMAND_PROJECT_DELETE) {
+static void examine_command(struct clear_search *search, const struct command *command,
+                            const struct result_view *result);
+
+/* Whether the rest of the transaction applies to the keys of a replacement, not to live ones. */
+static bool turns_to_staged_keys(const struct command *command) {
+    struct reader args = reader_make(command->args);
+    return command->kind == COMMAND_STAGE && bytes_get_u64(command_next_arg(&args).data) != 0 &&
+           bytes_get_u64(command_next_arg(&args).data) == STAGE_USE;
+}
+
+/* Only the commands of a transaction have results of their own. */
+static void examine_nested(struct clear_search *search, const struct command *outer,
+                           const struct result_view *outer_result) {
+    bool is_transaction = outer->kind == COMMAND_TRANSACTION;
+    struct reader results = reader_make(outer_result->data);
+    (void)reader_u32(&results); /* the count */
+    for (struct reader nested = nested_commands(outer); nested.rest.size > 0;) {
+        const struct command command = command_view(command_next_arg(&nested));
+        if (turns_to_staged_keys(&command) || (is_transaction && results.rest.size == 0)) {
+            return;
+        }
+        const struct result_view result = is_transaction ? result_next(&results) : *outer_result;
+        examine_command(search, &command, &result);
+    }
+}
+
+static void examine_command(struct clear_search *search, const struct command *command,
+                            const struct result_view *result) {
+    if (result->kind == RESULT_ERROR) {
+        return;
+    }
+    if (command->kind == COMMAND_ONCE) {
+        const struct command write = command_view(command_unwrap_once(command));
+        examine_command(search, &write, result);
+    } else if (command->kind == COMMAND_DELETE) {
+        note_deletions(search, command, command->n_args);
+    } else if (removes_first_key(search, command, result)) {
+        note_deletions(search, command, 1);
+    } else if (command->kind == COMMAND_PROJECT_DELETE) {
         /* The next project with this name may belong to another tenant. */
         choose(search, (struct found_clear){0});
         search->n_clears = 0;
-    } else if (has_run_nested(&command, result)) {
-        for (struct reader nested = nested_commands(&command); nested.rest.size > 0;) {
-            examine_command(search, command_next_arg(&nested), result);
-        }
+    } else if (has_run_nested(command, result)) {
+        examine_nested(search, command, result);
     }
 }
 
@@ -164,7 +221,9 @@ static void examine_operation(void *data, uint32_t operation, const struct resul
     }
     consume_events(search, operation);
     if (result->kind != RESULT_ERROR && slice_equal(command_project(bytes), search->project)) {
-        examine_command(search, bytes, result);
+        const struct command command = command_view(bytes);
+        const struct result_view view = result_view_of(result);
+        examine_command(search, &command, &view);
     }
 }
 

@@ -1,8 +1,8 @@
 /* Finds a clear of a project in the archive, and the keys that clients have changed since.
  *
  * Only the state machine knows whether a logged operation had an effect, so the search applies the
- * entries and follows their change events. The exception is the deletion of a missing key. It has
- * no event, but the key must not come back, so the search reads it from the operation.
+ * entries and follows their change events. The exception is an operation that would have removed a
+ * missing key. It has no event, but the key must not come back, so the search examines it.
  *
  * The caller has made such a deletion of a unique key, the *marker*. An archive that has the marker
  * belongs to the caller's cluster, and has every write that was acknowledged before. */

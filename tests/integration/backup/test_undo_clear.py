@@ -1,5 +1,6 @@
 """`project undo-clear` brings back what a clear deleted, and keeps what happened afterwards."""
 
+import itertools
 import os
 import re
 import signal
@@ -98,6 +99,50 @@ class UndoClearTest(Places, Archives):
         self.assertEqual(result.text, "restored: 9 keys\n")
         self.assertRegex(result.err, r"9 to restore, \d expired since, 7 written or deleted since")
         self.assertIn('db 0: "pushed"', result.err)
+
+    def test_every_way_to_remove_a_missing_key_counts(self):
+        """The project must end up like a twin that ran the same requests without the clear."""
+        stage = ("STAGE", "BEGIN", 7), ("MULTI",), ("STAGE", "USE", 7)
+        removals = [
+            ("DEL", "KEY"),
+            ("SET", "KEY", "after", "PXAT", 1),
+            ("SET", "KEY", "after", "XX", "GET", "EXAT", 1),
+            ("GETDEL", "KEY"),
+            ("GETEX", "KEY", "PXAT", 1),
+            ("EXPIRE", "KEY", 0),
+            ("PEXPIRE", "KEY", -1),
+            ("SINTERSTORE", "KEY", "missing"),
+            ("ZUNIONSTORE", "KEY", 1, "missing"),
+            ("ZRANGESTORE", "KEY", "missing", 0, -1),
+            ("BITOP", "OR", "KEY", "missing"),
+        ]
+        others = [
+            ("SET", "KEY", "after", "IFEQ", "other", "PXAT", 1),
+            ("SET", "KEY", "after", "NX", "PXAT", 1),
+            ("EXPIRE", "KEY", 1000),
+            ("EXPIRE", "KEY", 0, "GT"),
+            ("BITOP", "OR", "to", "KEY"),
+        ]
+        cases = [[each] for each in removals + others]
+        cases += [[("MULTI",), each, ("EXEC",)] for each in removals + others]
+        cases += [[*stage, each, ("EXEC",), ("STAGE", "ABORT", 7)] for each in removals]
+        cases += [
+            [("ATOMIC", "SET", "KEY", "after", "PXAT", 1)],
+            [("ATOMIC", "SET", "KEY", "after", "EXPIRE", "KEY", "PXAT", 1)],
+            [("SET", "text", 1), ("MULTI",), ("SINTERSTORE", "KEY", "text"), ("EXEC",)],
+        ]
+        names = [" ".join(str(word) for each in case for word in each) for case in cases]
+        self.begin()
+        with self.node.client("twin") as twin:
+            for client in (self.shop, twin):
+                client.pipeline([("SET", name, "before") for name in names])
+            self.shop.call("FLUSHDB")
+            for client, (name, case) in itertools.product((self.shop, twin), zip(names, cases)):
+                client.pipeline([[name if w == "KEY" else w for w in each] for each in case])
+            self.undo()
+            kept = [{key for key in names if each.call("GET", key)} for each in (self.shop, twin)]
+        self.assertEqual(*kept)
+        self.assertEqual(len(kept[0]), 2 * len(others) + len(removals) + 1)
 
     def test_the_time_of_the_audit_record(self):
         """A replacement at that time deletes everything, and says so before it does."""
