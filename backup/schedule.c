@@ -5,7 +5,6 @@
 enum {
     HOUR = 3600,
     DAY = 24 * HOUR,
-    CLOCK_SKEW_MAX_S = HOUR,   /* tolerated clock difference between hosts */
     CREATE_TIMEOUT = 6 * HOUR, /* an unfinished backup of this age is abandoned */
     VERIFY_GRACE = HOUR,       /* time for the creating host to verify its backup */
     UNVERIFIED_RETENTION = 2 * DAY,
@@ -32,7 +31,7 @@ int64_t schedule_last_due_time(int64_t now_s, unsigned at_minute) {
 }
 
 bool schedule_is_future(const struct backups_entry *backup, int64_t now_s) {
-    return backup->begun_s > now_s + CLOCK_SKEW_MAX_S;
+    return backup->begun_s > now_s + SCHEDULE_CLOCK_SKEW_MAX_S;
 }
 
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s) {

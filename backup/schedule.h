@@ -7,6 +7,8 @@
 
 #include "backup/backups.h"
 
+enum { SCHEDULE_CLOCK_SKEW_MAX_S = 3600 }; /* tolerated clock difference between hosts */
+
 enum schedule_step {
     SCHEDULE_IDLE, /* a current backup is verified or in progress */
     SCHEDULE_CREATE,

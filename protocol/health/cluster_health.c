@@ -821,9 +821,8 @@ static uint64_t distance(int64_t a, int64_t b) {
     return a > b ? (uint64_t)a - (uint64_t)b : (uint64_t)b - (uint64_t)a;
 }
 
-/* Returns the node with the median clock, or NULL. Of two medians, the one that is closer to
- * cluster time is more likely to be right. */
-static const struct node_info *find_median_clock(const struct cluster_info *cluster) {
+/* Of two medians, the one that is closer to cluster time is more likely to be right. */
+const struct node_info *cluster_median_clock(const struct cluster_info *cluster) {
     const struct node_info *median = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -848,7 +847,7 @@ static const struct node_info *find_median_clock(const struct cluster_info *clus
 /* Cluster time follows the median clock, so one wrong clock causes no offset. It still affects that
  * host's certificate checks, backup schedule and logs. */
 static void check_wall_clocks(struct evaluation *evaluation) {
-    const struct node_info *median = find_median_clock(evaluation->cluster);
+    const struct node_info *median = cluster_median_clock(evaluation->cluster);
     for (unsigned i = 0; i < evaluation->cluster->n_nodes && median != NULL; i++) {
         const struct node_info *node = &evaluation->cluster->nodes[i];
         uint64_t apart_s = distance(node->wall_clock_ahead_s, median->wall_clock_ahead_s);

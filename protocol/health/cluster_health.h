@@ -30,6 +30,9 @@ typedef void (*health_problem_cb)(void *data, const struct health_problem *probl
 /* Returns "up", "not ready", "unresponsive" or "down"; see docs/reasons.md#node-states. */
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node);
 
+/* Returns the node with the median wall clock, or NULL if none reports its clock. */
+const struct node_info *cluster_median_clock(const struct cluster_info *cluster);
+
 /* Calls `on_problem`, which may be NULL, for each problem. */
 enum health cluster_health(const struct cluster_info *cluster,
                            const struct health_criteria *criteria, health_problem_cb on_problem,

@@ -1,13 +1,18 @@
 #include "client/cli/backup/backup_prune.h"
 
+#include <inttypes.h>
+
 #include "backup/archive_check.h"
 #include "backup/order.h"
 #include "backup/retention.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
+#include "client/cli/cluster/gather.h"
 #include "os/clock.h"
+#include "protocol/health/cluster_health.h"
 
 /* A listed file disappears when the archiver joins it with others, or another host deletes it. */
 enum { ATTEMPTS = 5 };
@@ -22,6 +27,7 @@ struct pruning {
     const struct backups_entry *corrupt; /* a backup that failed verification */
     bool is_last_attempt;
     uint64_t split_indexes[LIMIT_SHARDS];
+    int64_t clock_lead_s; /* subtracted from this host's clock */
 };
 
 static enum error_code remove_backup(struct cli *cli, struct store *store,
@@ -31,6 +37,45 @@ static enum error_code remove_backup(struct cli *cli, struct store *store,
         cli_print(cli, "removed: %s\n", backup->path);
     }
     return code;
+}
+
+/* --- the time --------------------------------------------------------------------------------- */
+
+/* Returns a recent cluster time of shard 0, or 0. That of its last entry can be much older. */
+static uint64_t read_cluster_time_ms(struct cli *cli) {
+    struct source *source = mem_zalloc(1, sizeof *source);
+    struct source_state *state = mem_zalloc(1, sizeof *state);
+    source->cli = cli;
+    bool is_known = source_find_nodes(source) && source_query_state(source, state);
+    uint64_t time_ms = is_known ? state->shards[0].covered_ms : 0;
+    mem_free(source);
+    mem_free(state);
+    return time_ms;
+}
+
+/* A host whose clock is ahead would delete backups and archive files that have not expired. Returns
+ * how far it is ahead of the nodes' median wall clock, or 0 if that is little or unknown. Cluster
+ * time alone is no reference, because it can lag for years after the clocks were corrected. */
+static int64_t measure_clock_lead_s(struct cli *cli) {
+    struct cluster_info cluster;
+    int64_t lead_s = 0;
+    const struct node_info *median =
+        cluster_gather(cli, &cluster) == EXIT_OK ? cluster_median_clock(&cluster) : NULL;
+    if (median != NULL) {
+        uint64_t applied_ms = node_info_shard(median, 0)->clock_ms;
+        uint64_t time_ms = read_cluster_time_ms(cli);
+        time_ms = time_ms > applied_ms ? time_ms : applied_ms;
+        lead_s = clock_wall_s() - (int64_t)(time_ms / 1000) - median->wall_clock_ahead_s;
+    }
+    cluster_free(&cluster);
+    if (lead_s <= SCHEDULE_CLOCK_SKEW_MAX_S) {
+        return 0;
+    }
+    cli_note(cli,
+             "invoke-kv: this host's clock is %" PRId64 " seconds ahead of the time that the "
+             "nodes report, so retention uses their time",
+             lead_s);
+    return lead_s;
 }
 
 /* --- verifying what replaces the deleted files ------------------------------------------------ */
@@ -134,8 +179,8 @@ static enum error_code apply_plan(struct pruning *pruning, const struct retentio
     const struct retention_counts keep = {settings->keep_daily, settings->keep_weekly,
                                           settings->keep_monthly};
     bool *keeps = mem_zalloc(backups->n + 1, sizeof *keeps);
-    const struct backups_entry *base =
-        retention_plan(input, &keep, settings->keep_archive_days, clock_wall_s(), keeps);
+    const struct backups_entry *base = retention_plan(
+        input, &keep, settings->keep_archive_days, clock_wall_s() - pruning->clock_lead_s, keeps);
     enum error_code code = verify_replacements(pruning, input, keeps, base, error);
     for (size_t i = 0; i < backups->n && code == ERROR_NONE; i++) {
         if (!keeps[i]) {
@@ -176,6 +221,7 @@ enum error_code backup_prune(struct cli *cli, struct store *store, const char *c
     enum error_code code = ERROR_MISSING;
     store_list_add(&pruning.verified, verified, strlen(verified), 0);
     target_read_splits(cli, pruning.split_indexes);
+    pruning.clock_lead_s = measure_clock_lead_s(cli);
     for (unsigned i = 1; i <= ATTEMPTS && code == ERROR_MISSING; i++) {
         pruning.is_last_attempt = i == ATTEMPTS;
         code = prune_once(&pruning, error);

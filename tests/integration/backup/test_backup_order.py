@@ -8,7 +8,8 @@ from harness.cluster import Options, run_server
 from harness.fixtures.archive import Archiver, Archives
 from harness.fixtures.backup_targets import Places
 
-YEAR_S = 366 * 24 * 3600
+DAY_S = 24 * 3600
+YEAR_S = 366 * DAY_S
 
 
 class BackupOrderTest(Places, Archives):
@@ -48,6 +49,30 @@ class BackupOrderTest(Places, Archives):
         self.assertEqual(self.restored_value(), b"last")
         year_ahead = os.path.basename(ahead)[:4]
         self.assertLess(self.json("backup", "--verify", self.conf)["created"][:4], year_ahead)
+
+    def test_no_wrong_clock_expires_the_backup_of_today(self):
+        """That backup is the only base for a restore of today's writes, under either setting."""
+        first = self.back_up("first")
+        for settings in ({"keep_archive_days": 7, "keep_daily": 1}, {"keep_daily": 2}):
+            self.conf = self.configure(
+                target=self.target, keep_weekly=0, keep_monthly=0, **settings
+            )
+            for days in (-400, 400, 401, 402):
+                self.back_up(days, days * DAY_S)
+                self.assertIn(first, self.paths(), f"{settings}, with a clock {days} days ahead")
+
+    def test_retention_follows_clocks_that_all_move_ahead(self):
+        """Cluster time does not follow such a step while the nodes run."""
+        self.cluster = self.make_cluster(1, shards=1)
+        clocks = walls.Walls(self.cluster)
+        self.use(self.cluster.start())
+        self.cluster.wait_newest_level()
+        self.conf = self.configure(target=self.target, keep_daily=2, keep_weekly=0, keep_monthly=0)
+        taken = []
+        for offset_s in (0, 400 * DAY_S, 401 * DAY_S):
+            clocks.set(self.cluster[1], offset_s)
+            taken.append(self.back_up(offset_s, offset_s))
+        self.assertEqual(self.paths(), taken[1:])
 
     def test_a_host_whose_clock_is_behind(self):
         first = self.back_up("first")
