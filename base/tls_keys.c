@@ -292,6 +292,38 @@ static enum error_code check_purpose(struct tls_keys *keys, int purpose, struct 
                      X509_verify_cert_error_string(reason));
 }
 
+/* Returns the earliest expiry time in the chain that verifies the local certificate at `time_s`, or
+ * 0 if there is no such chain. */
+static int64_t chain_expiry_at(const struct tls_keys *keys, int64_t time_s) {
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    STACK_OF(X509) *sent = NULL;
+    int64_t expiry_s = 0;
+    SSL_CTX_get0_chain_certs(keys->context, &sent);
+    ASSERT(check != NULL);
+    if (X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(keys->context),
+                            SSL_CTX_get0_certificate(keys->context), sent) == 1) {
+        X509_STORE_CTX_set_time(check, 0, (time_t)time_s);
+        const STACK_OF(X509) *chain =
+            X509_verify_cert(check) == 1 ? X509_STORE_CTX_get0_chain(check) : NULL;
+        for (int i = 0; i < sk_X509_num(chain); i++) {
+            int64_t each_s = expiry_of(sk_X509_value(chain, i));
+            expiry_s = expiry_s == 0 || each_s < expiry_s ? each_s : expiry_s;
+        }
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return expiry_s;
+}
+
+/* When a chain expires, OpenSSL may find another one, so this follows them until none is left. */
+int64_t tls_keys_verified_until_s(const struct tls_keys *keys, int64_t now_s) {
+    int64_t until_s = now_s;
+    for (int64_t next_s; (next_s = chain_expiry_at(keys, until_s + 1)) > until_s;) {
+        until_s = next_s;
+    }
+    return until_s;
+}
+
 static enum error_code check_peer(struct tls_keys *keys, const char *uri, struct error *error) {
     if (!tls_certificate_has_uri(SSL_CTX_get0_certificate(keys->context), uri)) {
         return error_set(error, ERROR_INVALID,

@@ -50,6 +50,9 @@ int64_t tls_keys_expiry_s(const struct tls_keys *keys);
  * chain. A CA that has already expired counts only if all have, because bundles often keep one.
  * `verifier` may be NULL. */
 int64_t tls_keys_ca_expiry_s(const struct tls_keys *verifier, const struct tls_keys *subject);
+/* Returns the time from which the trusted CAs no longer verify the local certificate. Unlike the
+ * functions above, it uses the last copy of a renewed CA. */
+int64_t tls_keys_verified_until_s(const struct tls_keys *keys, int64_t now_s);
 /* Returns true if the local certificate is valid for a host name or IP address. Thread-safe. */
 bool tls_keys_have_name(const struct tls_keys *keys, const char *host);
 /* Formats the URI that identifies a node in its certificate: invoke-kv://CLUSTER/node/ID. */

@@ -99,18 +99,23 @@ static int64_t earlier(int64_t a_s, int64_t b_s) {
 static void find_expiry(struct tls_files *files) {
     int64_t clients_ca_s = 0;
     int64_t peers_ca_s = 0;
+    int64_t usable_s = 0;
     if (files->clients != NULL) {
         /* No setting names the CA that clients trust, but it is usually in one of the CA files. */
         clients_ca_s = tls_keys_ca_expiry_s(files->clients, files->clients);
         clients_ca_s = earlier(clients_ca_s, tls_keys_ca_expiry_s(files->peers, files->clients));
         files->clients_expiry_s =
             (uint64_t)earlier(tls_keys_expiry_s(files->clients), clients_ca_s);
+        usable_s = tls_keys_expiry_s(files->clients);
     }
     if (files->peers != NULL) {
         /* Each of the other nodes reports the CA of its own certificate. */
         peers_ca_s = tls_keys_ca_expiry_s(files->peers, files->peers);
         files->peers_expiry_s = (uint64_t)earlier(tls_keys_expiry_s(files->peers), peers_ca_s);
+        usable_s = earlier(usable_s, tls_keys_expiry_s(files->peers));
+        usable_s = earlier(usable_s, tls_keys_verified_until_s(files->peers, clock_wall_s()));
     }
+    files->usable_until_s = (uint64_t)usable_s;
     files->ca_expiry_s = (uint64_t)earlier(clients_ca_s, peers_ca_s);
 }
 

@@ -13,7 +13,8 @@ struct tls_files {
      * dates of all certificates and CAs that those connections depend on. */
     uint64_t clients_expiry_s;
     uint64_t peers_expiry_s;
-    uint64_t ca_expiry_s; /* the earliest of the CAs among them */
+    uint64_t ca_expiry_s;    /* the earliest of the CAs among them */
+    uint64_t usable_until_s; /* from this time on, tls_files_load() refuses the same files */
 };
 
 /* Reads and validates all files, blocking briefly. On success, the caller must call

@@ -41,6 +41,7 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->clients_certificate_s = server->tls.clients_expiry_s;
     to->peers_certificate_s = server->tls.peers_expiry_s;
     to->ca_expiry_s = ca_expiry_of(&server->tls);
+    to->tls_usable_until_s = server->tls.usable_until_s;
 }
 
 static void gather_resources(const struct server *server, struct status *to) {

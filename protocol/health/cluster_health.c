@@ -794,14 +794,15 @@ static void check_expiring_certificates(struct evaluation *evaluation) {
     }
 }
 
-/* A node whose own certificate has expired cannot start again, and a node that restarts cannot
- * connect to it, so this also blocks maintenance. The date of a CA is only a warning, because it
- * may be that of a previous copy, beside which the node has a renewed one. */
+/* An expiry blocks maintenance if the node could not start again. Otherwise it is a warning, as for
+ * the previous copy of a renewed CA. Earlier releases do not report which is the case. */
 static void check_expired(struct evaluation *evaluation, const struct node_info *node,
                           const char *use, uint64_t until_s) {
     bool is_of_ca = until_s == node->ca_expiry_s;
-    if (until_s > 0 && until_s <= evaluation->cluster->now_s) {
-        REPORT(evaluation, is_of_ca ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_CERTIFICATE_EXPIRED,
+    uint64_t now_s = evaluation->cluster->now_s;
+    bool can_start = node->tls_usable_until_s != 0 ? node->tls_usable_until_s > now_s : is_of_ca;
+    if (until_s > 0 && until_s <= now_s) {
+        REPORT(evaluation, can_start ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_CERTIFICATE_EXPIRED,
                .node = node->id, .name = use, .cause = is_of_ca ? REASON_CA_EXPIRED : REASON_NONE);
     }
 }

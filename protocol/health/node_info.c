@@ -283,6 +283,7 @@ static const struct {
     {"clients_certificate_s", NULL, AT(clients_certificate_s)},
     {"peers_certificate_s", NULL, AT(peers_certificate_s)},
     {"ca_expiry_s", NULL, AT(ca_expiry_s)},
+    {"tls_usable_until_s", NULL, AT(tls_usable_until_s)},
     {"backup_age_s", NULL, AT(backup_age_s)},
     {"backup_proved_s", NULL, AT(backup_verified_s)},
     {"backup_newest_s", NULL, AT(backup_newest_s)},

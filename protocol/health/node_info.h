@@ -108,8 +108,9 @@ struct node_info {
     uint64_t level_rises_ms; /* the time until that level is enabled automatically, or 0 */
     uint64_t clients_certificate_s; /* the expiry in Unix time, or 0 without TLS */
     uint64_t peers_certificate_s;
-    uint64_t ca_expiry_s;  /* the two above include it; 0 if the node reports no CA */
-    uint64_t backup_age_s; /* see backup_summary.age_s; 0 if backups are disabled */
+    uint64_t ca_expiry_s;        /* the two above include it; 0 if the node reports no CA */
+    uint64_t tls_usable_until_s; /* when it can no longer start; 0 if it does not report that */
+    uint64_t backup_age_s;       /* see backup_summary.age_s; 0 if backups are disabled */
     /* Unix times, or 0 if unknown: see struct backup_summary. */
     uint64_t backup_verified_s, backup_newest_s, backup_next_s;
 

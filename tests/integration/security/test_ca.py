@@ -7,9 +7,10 @@ import subprocess
 import time
 from pathlib import Path
 
+from harness import walls
 from harness.case import ClusterTest, long, quick
-from harness.cli import invoke_kv
-from harness.cluster import ROOT
+from harness.cli import invoke_kv, program
+from harness.cluster import ROOT, Options
 from harness.fixtures.archive import Archiver, Archives
 from harness.fixtures.certificates import make_certificate
 from harness.fixtures.metrics import figures
@@ -151,6 +152,31 @@ class CaTest(ClusterTest):
         expect_remedy(self, self.cluster, "ca_expired")
         concatenate(clients_ca, self.ca)
         reload(node)
+
+    @quick
+    def test_the_cluster_is_healthy_as_long_as_its_node_could_start(self):
+        if Options.sanitizer():
+            self.skipTest("libfaketime does not work with the sanitizers")
+        self.prepare(CA_DAYS=10, DAYS=30)
+        self.renew()
+        previous, clock = self.certs / "ca.pem.previous", self.certs / "clock"
+        node = self.start()
+        check = [*node.command_line(Options.binary), "--check-config"]
+        status = [program(), "--server", f"127.0.0.1:{node.port}", "cluster", "status"]
+        later = {**os.environ, **walls.environment(str(clock))}
+        for bundle in ((previous, self.ca), (self.ca, previous), (self.ca,), (previous,)):
+            concatenate(self.bundle, *bundle)
+            reload(node)
+            ca = min(bundle, key=expiry_of)
+            first = min(ca, self.leaf, key=expiry_of)
+            wait_for_dates(node, first, first, ca)
+            for days in (0, 20, 40):
+                walls.write(clock, f"+{days}d")
+                can_start = days < (30 if self.ca in bundle else 10)
+                within = ("--wait-healthy", "--within", "60s" if can_start else "1ms")
+                for command in (check, [*status, *within]):
+                    done = subprocess.run(command, env=later, capture_output=True, check=False)
+                    self.assertEqual(done.returncode == 0, can_start, (bundle, days, done))
 
     @quick
     def test_a_refused_renewal_changes_nothing(self):
