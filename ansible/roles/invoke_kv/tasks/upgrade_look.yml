@@ -102,7 +102,8 @@
       backup from before the level was enabled (see docs/ansible.md).
       {% elif wanted | int > lowest | int + 1 -%}
       the cluster is at level {{ lowest }}, and an upgrade cannot skip a level. First upgrade every node to a release of level
-      {{ lowest | int + 1 }} and enable that level (invoke-kv cluster level {{ lowest | int + 1 }}).
+      {{ lowest | int + 1 }} and enable that level (invoke-kv cluster level {{ lowest | int + 1 }}). Use the release that the
+      table in docs/upgrades.md names{{ ': 7b, even if the nodes already run 7a' if lowest | int == 6 else '' }}.
       {% else -%}
       a host has a release of level {{ highest }}, and a rollback cannot skip a level. First roll back to a release of level
       {{ highest | int - 1 }}.
