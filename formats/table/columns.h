@@ -28,7 +28,7 @@ enum { COLUMNS_ERROR_SIZE = 256 };
 struct columns {
     size_t positions[COLUMNS]; /* column positions; ROW_CELLS_MAX if absent */
     size_t ignored_namespace;  /* the position of that column in a table that is not Keyv's */
-    uint32_t skipped;          /* a bit for each position of `others` in the current header */
+    uint32_t skipped;          /* a bit for each skipped position that may be part of a key */
     size_t width;              /* number of columns up to the last named one */
     int64_t ttl_unit_ms;
     struct key_set others; /* names of columns that are left out */

@@ -2,9 +2,10 @@
 
 #include "base/settings_text.h"
 #include "formats/table/copy_text.h"
+#include "formats/table/sql_unique.h"
 #include "formats/table/sql_value.h"
 
-enum { SKIPPED_TABLE_NAMES_MAX = 5 };
+enum { SKIPPED_TABLE_NAMES_MAX = 5, CHILDREN_BYTES_MAX = 256 * 1024 };
 
 struct parser {
     struct sql_dump *dump;
@@ -30,7 +31,9 @@ static bool parse_any(struct sql_text *text, const char *const *words, size_t co
 struct table_name {
     struct buffer database; /* DATABASE, SCHEMA or DATABASE.SCHEMA */
     size_t last_part;       /* the offset of the last of these parts */
+    size_t before_path;     /* the size without a schema from search_path; 0 if none is used */
     struct buffer table;
+    bool is_quoted;
 };
 
 static void name_free(struct table_name *name) {
@@ -38,38 +41,81 @@ static void name_free(struct table_name *name) {
     buffer_free(&name->table);
 }
 
+static enum row_status parse_name_part(struct sql_text *text, struct table_name *name) {
+    sql_skip_space(text);
+    name->is_quoted = !sql_is_word(sql_peek(text, 0));
+    name->table.size = 0;
+    return sql_parse_name(text, &name->table);
+}
+
+static void add_qualifier(struct table_name *name, struct slice qualifier) {
+    if (name->database.size > 0) {
+        buffer_put_u8(&name->database, '.');
+    }
+    name->last_part = name->database.size;
+    buffer_append_slice(&name->database, qualifier);
+}
+
 static enum row_status parse_table(struct sql_text *text, struct table_name *name) {
-    buffer_append_slice(&name->database, buffer_slice(&text->dialect->database));
-    enum row_status status = sql_parse_name(text, &name->table);
-    for (bool is_first = true; status == ROW_OK && sql_accept_char(text, '.'); is_first = false) {
-        if (is_first && !text->dialect->has_schemas) { /* The qualifier overrides USE. */
+    const struct sql_dialect *dialect = text->dialect;
+    bool is_qualified = false;
+    buffer_append_slice(&name->database, buffer_slice(&dialect->database));
+    enum row_status status = parse_name_part(text, name);
+    for (; status == ROW_OK && sql_accept_char(text, '.'); is_qualified = true) {
+        if (!is_qualified && !dialect->has_schemas) { /* The qualifier overrides USE. */
             name->database.size = 0;
-        } else {
-            buffer_put_u8(&name->database, '.');
         }
-        name->last_part = name->database.size;
-        buffer_append_slice(&name->database, buffer_slice(&name->table));
-        name->table.size = 0;
-        status = sql_parse_name(text, &name->table);
+        add_qualifier(name, buffer_slice(&name->table));
+        status = parse_name_part(text, name);
+    }
+    if (!is_qualified && dialect->schema.size > 0) {
+        name->before_path = name->database.size;
+        add_qualifier(name, buffer_slice(&dialect->schema));
     }
     return status;
 }
 
-/* Whether `wanted` is the table's name after its database's name from `offset` on. */
-static bool has_qualified_name(const struct table_name *name, size_t offset, const char *wanted) {
-    size_t size = name->database.size - offset;
+/* Whether `wanted` is the table's name after the bytes `start` to `end` of its database's name. */
+static bool has_qualified_name(const struct table_name *name, size_t start, size_t end,
+                               const char *wanted) {
+    size_t size = end - start;
     return size > 0 && strlen(wanted) > size + 1 && wanted[size] == '.' &&
-           memcmp(wanted, name->database.data + offset, size) == 0 &&
+           memcmp(wanted, name->database.data + start, size) == 0 &&
            slice_equal_nocase(buffer_slice(&name->table), wanted + size + 1);
 }
 
 static bool is_wanted(const struct sql_dump *dump, const struct table_name *name) {
     return slice_equal_nocase(buffer_slice(&name->table), dump->table) ||
-           has_qualified_name(name, name->last_part, dump->table) ||
-           has_qualified_name(name, 0, dump->table);
+           has_qualified_name(name, name->last_part, name->database.size, dump->table) ||
+           has_qualified_name(name, 0, name->database.size, dump->table) ||
+           has_qualified_name(name, 0, name->before_path, dump->table);
 }
 
-/* Tables with the same name in different databases must not be merged. */
+/* The caller frees the result. */
+static struct buffer full_name(const struct table_name *name) {
+    struct buffer full = {0};
+    buffer_append_slice(&full, buffer_slice(&name->database));
+    buffer_put_u8(&full, '.');
+    buffer_append_slice(&full, buffer_slice(&name->table));
+    return full;
+}
+
+static bool has_too_many_children(const struct sql_dump *dump) {
+    return key_set_memory(&dump->children) > CHILDREN_BYTES_MAX;
+}
+
+/* Once the list is full, any table may be a child. */
+static bool is_child(const struct sql_dump *dump, const struct table_name *name) {
+    if (dump->children.count == 0 || has_too_many_children(dump)) {
+        return dump->children.count > 0;
+    }
+    struct buffer full = full_name(name);
+    bool found = key_set_has(&dump->children, buffer_slice(&full));
+    buffer_free(&full);
+    return found;
+}
+
+/* Different tables that match the requested name must not be merged. */
 static enum row_status record_table_database(struct parser *parser, const struct table_name *name) {
     struct sql_dump *dump = parser->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
@@ -77,7 +123,14 @@ static enum row_status record_table_database(struct parser *parser, const struct
                         "several databases in the dump have a table of this name; use --table "
                         "DATABASE.TABLE or SCHEMA.TABLE, or DATABASE.SCHEMA.TABLE for pg_dumpall");
     }
+    if (dump->found && (dump->is_quoted || name->is_quoted) &&
+        !slice_equal(buffer_slice(&dump->spelling), buffer_slice(&name->table))) {
+        return sql_fail(&parser->text, "several tables in the dump have this name, apart from its "
+                                       "case; dump only one of them");
+    }
     if (!dump->found) {
+        buffer_append_slice(&dump->spelling, buffer_slice(&name->table));
+        dump->is_quoted = name->is_quoted;
         buffer_append_slice(&dump->database, buffer_slice(&name->database));
     }
     dump->found = true;
@@ -133,23 +186,6 @@ static bool is_constraint(const struct sql_text *text, struct slice word) {
     return slice_equal_nocase(word, "KEY") && text->dialect->strings == SQL_STRINGS_ESCAPED;
 }
 
-/* Skips to the comma or parenthesis that ends a column definition. */
-static enum row_status skip_definition(struct sql_text *text) {
-    enum row_status status = ROW_OK;
-    unsigned ignored = 0;
-    for (unsigned depth = 0; status == ROW_OK;) {
-        sql_skip_space(text);
-        int c = sql_peek(text, 0);
-        if (depth == 0 && (c == ',' || c == ')')) {
-            break;
-        }
-        depth += c == '(';
-        depth -= c == ')';
-        status = c < 0 ? sql_at_end(text) : sql_skip_token(text, &ignored);
-    }
-    return status;
-}
-
 /* Reads the column names that follow the table name in a complete CREATE TABLE statement. Records
  * none if the syntax is unexpected. */
 static void record_columns(struct sql_dump *dump, struct sql_text *text) {
@@ -172,7 +208,7 @@ static void record_columns(struct sql_dump *dump, struct sql_text *text) {
                    (sql_accept_word(text, "bytea") || sql_accept_word(text, "\"bytea\""))) {
             dump->bytea_columns |= UINT32_C(1) << (columns->count - 1);
         }
-        status = status == ROW_OK ? skip_definition(text) : status;
+        status = status == ROW_OK ? sql_skip_list_item(text) : status;
         if (status == ROW_OK && !sql_accept_char(text, ',')) {
             return;
         }
@@ -180,41 +216,111 @@ static void record_columns(struct sql_dump *dump, struct sql_text *text) {
     row_clear(columns);
 }
 
+/* --- definitions ------------------------------------------------------------------------------ */
+
+/* Returns the text of a statement that has been skipped, and has ended at `end`. */
+static struct sql_text statement_until(struct sql_text start, size_t end) {
+    start.text.size = end;
+    start.is_whole = true;
+    return start;
+}
+
+/* Skips past the next occurrence of a keyword in a complete statement. */
+static bool find_word(struct sql_text *text, const char *word) {
+    unsigned ignored = 0;
+    while (!sql_accept_word(text, word)) {
+        if (sql_peek(text, 0) < 0 || sql_skip_token(text, &ignored) != ROW_OK) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Whether CREATE TABLE has the requested table or one of its descendants after INHERITS. */
+static bool inherits_from_wanted(const struct sql_dump *dump, struct sql_text text) {
+    bool inherits = false;
+    bool has_parent = false;
+    while (!has_parent && find_word(&text, "INHERITS")) { /* A column may have this name. */
+        has_parent = sql_accept_char(&text, '(');
+    }
+    for (; has_parent && !inherits; has_parent = sql_accept_char(&text, ',')) {
+        struct table_name parent = {.table = {0}};
+        inherits = parse_table(&text, &parent) == ROW_OK &&
+                   (is_wanted(dump, &parent) || is_child(dump, &parent));
+        name_free(&parent);
+    }
+    return inherits;
+}
+
+enum definition { DEFINES_TABLE, DEFINES_CONSTRAINTS, DEFINES_UNIQUE_INDEX };
+
+/* Reads the rest of a complete CREATE TABLE, ALTER TABLE or CREATE UNIQUE INDEX statement. */
+static void note_definition(struct sql_dump *dump, struct sql_text text, enum definition kind) {
+    static const char *const before[] = {"IF", "NOT", "EXISTS", "ONLY"};
+    if (kind == DEFINES_UNIQUE_INDEX && !find_word(&text, "ON")) {
+        return;
+    }
+    while (TAKE_ANY(&text, before)) {
+    }
+    struct table_name name = {.table = {0}};
+    bool has_name = parse_table(&text, &name) == ROW_OK;
+    if (has_name && is_wanted(dump, &name)) {
+        sql_find_key_parts(text, kind == DEFINES_UNIQUE_INDEX, &dump->key_parts);
+        if (kind == DEFINES_TABLE) {
+            record_columns(dump, &text);
+        }
+    } else if (has_name && kind == DEFINES_TABLE && !has_too_many_children(dump) &&
+               inherits_from_wanted(dump, text)) {
+        struct buffer child = full_name(&name);
+        key_set_add(&dump->children, buffer_slice(&child));
+        buffer_free(&child);
+    }
+    name_free(&name);
+}
+
+static void note_alter_table(struct sql_dump *dump, struct sql_text text) {
+    if (sql_accept_word(&text, "ALTER") && sql_accept_word(&text, "TABLE")) {
+        note_definition(dump, text, DEFINES_CONSTRAINTS);
+    }
+}
+
 static enum row_status read_create(struct parser *parser) {
     static const char *const kinds[] = {"TEMP",  "TEMPORARY", "UNLOGGED", "GLOBAL",
                                         "LOCAL", "OR",        "REPLACE"};
     static const char *const with_body[] = {"TRIGGER", "FUNCTION", "PROCEDURE"};
-    static const char *const conditions[] = {"IF", "NOT", "EXISTS"};
     struct sql_text *text = &parser->text;
     while (TAKE_ANY(text, kinds)) {
     }
-    if (!sql_accept_word(text, "TABLE")) {
+    bool is_table = sql_accept_word(text, "TABLE");
+    if (!is_table && !sql_accept_word(text, "UNIQUE")) {
         return sql_skip_statement(text, TAKE_ANY(text, with_body));
     }
-    while (TAKE_ANY(text, conditions)) {
-    }
-    struct sql_text inner = *text;
+    const struct sql_text start = *text;
     enum row_status status = sql_skip_statement(text, false);
-    struct table_name name = {.table = {0}};
-    inner.text.size = text->at;
-    inner.is_whole = true;
-    if (status == ROW_NONE && parse_table(&inner, &name) == ROW_OK &&
-        is_wanted(parser->dump, &name)) {
-        record_columns(parser->dump, &inner);
+    if (status == ROW_NONE) {
+        note_definition(parser->dump, statement_until(start, text->at),
+                        is_table ? DEFINES_TABLE : DEFINES_UNIQUE_INDEX);
     }
-    name_free(&name);
     return status;
 }
 
 /* --- rows ------------------------------------------------------------------------------------- */
 
-/* Reads the table name of INSERT INTO or COPY. For the requested table, sets *wanted and stores the
- * column names in the row. */
-static enum row_status enter_table(struct parser *parser, bool *wanted) {
+/* PostgreSQL's queries include the rows of a table's children, but its dumps do not. */
+static enum row_status refuse_child_rows(struct parser *parser) {
+    return sql_fail(&parser->text,
+                    "these rows belong to a child of the table (INHERITS); export all rows with "
+                    "\\copy (SELECT * FROM TABLE), or dump only the parent with pg_dump --table");
+}
+
+/* Reads the table name of INSERT INTO or COPY, and sets *wanted or *child. For the requested table,
+ * stores the column names in the row. */
+static enum row_status enter_table(struct parser *parser, bool *wanted, bool *child) {
     struct sql_dump *dump = parser->dump;
     struct table_name name = {.table = {0}};
     enum row_status status = parse_table(&parser->text, &name);
     *wanted = status == ROW_OK && is_wanted(dump, &name);
+    *child = status == ROW_OK && is_child(dump, &name);
     if (*wanted) {
         status = parse_columns(parser);
         dump->bytea_cells = find_bytea_cells(dump, parser->row);
@@ -246,14 +352,14 @@ static enum row_status read_insert(struct parser *parser) {
                                          "ROLLBACK", "FAIL",         "DELAYED", "LOW_PRIORITY",
                                          "INTO",     "HIGH_PRIORITY"};
     struct sql_text *text = &parser->text;
-    bool wanted;
+    bool wanted, child;
     while (TAKE_ANY(text, before)) {
     }
     sql_skip_space(text);
     text->dialect->has_backticks = text->dialect->has_backticks || sql_peek(text, 0) == '`';
-    enum row_status status = enter_table(parser, &wanted);
+    enum row_status status = enter_table(parser, &wanted, &child);
     if (status == ROW_OK && !wanted) {
-        return sql_skip_simple(text);
+        return child ? refuse_child_rows(parser) : sql_skip_simple(text);
     }
     status = status == ROW_OK ? parse_values_word(text) : status;
     if (status != ROW_OK) {
@@ -265,9 +371,9 @@ static enum row_status read_insert(struct parser *parser) {
 
 static enum row_status read_copy(struct parser *parser) {
     struct sql_text *text = &parser->text;
-    bool wanted;
+    bool wanted, child;
     text->dialect->strings = SQL_STRINGS_PLAIN;
-    enum row_status status = enter_table(parser, &wanted);
+    enum row_status status = enter_table(parser, &wanted, &child);
     status = status == ROW_OK ? sql_skip_statement(text, false) : status;
     if (status != ROW_NONE) {
         return status;
@@ -278,7 +384,7 @@ static enum row_status read_copy(struct parser *parser) {
         return sql_at_end(text);
     }
     text->at = (size_t)(end + 1 - text->text.data);
-    parser->dump->state = wanted ? SQL_COPY : SQL_COPY_SKIPPED_TABLE;
+    parser->dump->state = wanted ? SQL_COPY : child ? SQL_COPY_CHILD : SQL_COPY_SKIPPED_TABLE;
     return *parser->names != SQL_DATA_ROW ? ROW_OK : ROW_NONE;
 }
 
@@ -368,6 +474,23 @@ static void note_marker(struct sql_text text) {
     }
 }
 
+/* Reads the rest of a complete SET statement. Until version 10.3, pg_dump selected each schema with
+ * search_path instead of qualifying names. */
+static void note_search_path(struct sql_text text) {
+    static const char *const scopes[] = {"SESSION", "LOCAL"};
+    (void)TAKE_ANY(&text, scopes);
+    if (!sql_accept_word(&text, "search_path") ||
+        !(sql_accept_char(&text, '=') || sql_accept_word(&text, "TO"))) {
+        return;
+    }
+    struct buffer *schema = &text.dialect->schema;
+    schema->size = 0;
+    if (!sql_accept_word(&text, "DEFAULT")) {
+        (void)(sql_peek(&text, 0) == '\'' ? sql_parse_string(&text, schema)
+                                          : sql_parse_name(&text, schema));
+    }
+}
+
 static enum row_status read_other(struct parser *parser) {
     static const char *const sqlite_keywords[] = {"PRAGMA", "BEGIN TRANSACTION"};
     static const char *const mysql_keywords[] = {"LOCK"};
@@ -380,6 +503,7 @@ static enum row_status read_other(struct parser *parser) {
                               "the whole database");
     }
     bool is_set = sql_accept_word(text, "SET");
+    const struct sql_text setting = *text;
     if (dialect->strings == SQL_STRINGS_UNKNOWN && !is_set) {
         dialect->strings = TAKE_ANY(text, sqlite_keywords)  ? SQL_STRINGS_PLAIN
                            : TAKE_ANY(text, mysql_keywords) ? SQL_STRINGS_ESCAPED
@@ -388,8 +512,10 @@ static enum row_status read_other(struct parser *parser) {
     enum row_status status = sql_skip_simple(text);
     if (is_set && status == ROW_NONE) {
         sql_detect_dialect(dialect, slice_make(text->text.data + start, text->at - start));
+        note_search_path(statement_until(setting, text->at));
     } else if (status == ROW_NONE) {
         note_marker(statement);
+        note_alter_table(parser->dump, statement_until(statement, text->at));
     }
     return status;
 }
@@ -463,6 +589,10 @@ static enum row_status skip_copy_data(struct parser *parser) {
             parser->dump->state = SQL_STATEMENTS;
             break;
         }
+        if (parser->dump->state == SQL_COPY_CHILD) {
+            parser->text.at = 0;
+            return refuse_child_rows(parser);
+        }
     }
     return ROW_NONE;
 }
@@ -497,7 +627,7 @@ bool is_sql_dump(struct slice text) {
         }
         is_dump = TAKE_ANY(&sql, first) && (sql_peek(&sql, 0) == ' ' || sql_peek(&sql, 0) == ';');
     }
-    buffer_free(&dialect.database);
+    sql_dialect_free(&dialect);
     return is_dump;
 }
 
@@ -540,7 +670,10 @@ enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_
 
 void sql_dump_free(struct sql_dump *dump) {
     key_set_free(&dump->others);
-    buffer_free(&dump->dialect.database);
+    key_set_free(&dump->key_parts);
+    key_set_free(&dump->children);
+    sql_dialect_free(&dump->dialect);
+    buffer_free(&dump->spelling);
     buffer_free(&dump->database);
     row_free(&dump->columns);
 }

@@ -6,20 +6,24 @@
 #include "base/key_set.h"
 #include "formats/table/sql_text.h"
 
-enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE };
+enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE, SQL_COPY_CHILD };
 
 /* Starts as {.table = name}, which may be DATABASE.NAME, SCHEMA.NAME or DATABASE.SCHEMA.NAME. */
 struct sql_dump {
     const char *table;
     struct sql_dialect dialect;
     enum sql_state state;
-    bool found;             /* the table has been seen */
-    struct buffer database; /* the database in which it was seen */
-    bool starts_statement;  /* a new statement begins, which may have other columns */
-    struct row columns;     /* of the table, as CREATE TABLE names them */
-    uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
-    uint32_t bytea_cells;   /* the same, in the column order of the current statement */
-    struct key_set others;  /* the first skipped tables, for an error message */
+    bool found;               /* the table has been seen */
+    struct buffer database;   /* the database in which it was seen */
+    struct buffer spelling;   /* its name at that point */
+    bool is_quoted;           /* that name was in quotes */
+    bool starts_statement;    /* a new statement begins, which may have other columns */
+    struct row columns;       /* of the table, as CREATE TABLE names them */
+    uint32_t bytea_columns;   /* a bit for each of `columns` that has the type bytea */
+    uint32_t bytea_cells;     /* the same, in the column order of the current statement */
+    struct key_set others;    /* the first skipped tables, for an error message */
+    struct key_set key_parts; /* the columns that identify a row; see sql_unique.h */
+    struct key_set children;  /* the full names of the tables that inherit from it */
 };
 
 /* The kind of row that sql_dump_read() returned. */

@@ -46,6 +46,11 @@ void sql_dialect_init(struct sql_dialect *dialect, const char *format) {
     dialect->strings = strcmp(format, "mysql") == 0 ? SQL_STRINGS_ESCAPED : SQL_STRINGS_UNKNOWN;
 }
 
+void sql_dialect_free(struct sql_dialect *dialect) {
+    buffer_free(&dialect->database);
+    buffer_free(&dialect->schema);
+}
+
 static bool mentions(struct slice text, const char *word) {
     size_t size = strlen(word);
     for (size_t i = 0; i + size <= text.size; i++) {
@@ -110,6 +115,7 @@ static void detect_from_psql(struct sql_dialect *dialect, struct slice line) {
         }
         buffer_assign(&dialect->database, name);
         dialect->has_schemas = true;
+        dialect->schema.size = 0;
     }
 }
 
@@ -419,6 +425,22 @@ enum row_status sql_skip_token(struct sql_text *text, unsigned *depth) {
         text->at++;
     }
     buffer_free(&ignored);
+    return status;
+}
+
+enum row_status sql_skip_list_item(struct sql_text *text) {
+    enum row_status status = ROW_OK;
+    unsigned ignored = 0;
+    for (unsigned depth = 0; status == ROW_OK;) {
+        sql_skip_space(text);
+        int c = sql_peek(text, 0);
+        if (depth == 0 && (c == ',' || c == ')')) {
+            break;
+        }
+        depth += c == '(';
+        depth -= c == ')';
+        status = c < 0 ? sql_at_end(text) : sql_skip_token(text, &ignored);
+    }
     return status;
 }
 

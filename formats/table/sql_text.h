@@ -21,11 +21,13 @@ struct sql_dialect {
     bool defaults_to_plain; /* treat an ambiguous string as plain instead of rejecting it */
     struct buffer database; /* from the latest USE or \connect */
     bool has_schemas;       /* it is from \connect, so a table's qualifier is a schema within it */
+    struct buffer schema;   /* the first in search_path, or empty if that was not set */
     struct sql_markers markers;
 };
 
 /* Sets the dialect from --format: "mysql", or "sql" for any other. */
 void sql_dialect_init(struct sql_dialect *dialect, const char *format);
+void sql_dialect_free(struct sql_dialect *dialect);
 
 struct sql_text {
     struct slice text;
@@ -60,6 +62,8 @@ enum row_status sql_parse_string(struct sql_text *text, struct buffer *out);
 
 /* Skips one token, which must exist. BEGIN and CASE increment *depth, and END decrements it. */
 enum row_status sql_skip_token(struct sql_text *text, unsigned *depth);
+/* Skips to the comma or parenthesis that ends an item of a list, such as a column definition. */
+enum row_status sql_skip_list_item(struct sql_text *text);
 /* Skips a statement and its semicolon, and returns ROW_NONE. With `has_body`, the statement
  * includes everything between BEGIN and END. */
 enum row_status sql_skip_statement(struct sql_text *text, bool has_body);

@@ -45,13 +45,26 @@ static enum error_code use_default_order(struct table *table, const struct windo
                          error);
 }
 
+/* If a dump has declared the table's key, only its columns tell two keys apart. */
+static void narrow_skipped_columns(struct table *table) {
+    uint32_t parts = 0;
+    for (size_t i = 0; i < table->columns.width; i++) {
+        parts |= (uint32_t)key_set_has(&table->sql.key_parts, row_cell(&table->row, i)) << i;
+    }
+    if ((table->columns.skipped & parts) != 0) {
+        table->columns.skipped &= parts;
+    }
+}
+
 static enum error_code parse_names(struct table *table, const struct window *window,
                                    struct error *error) {
     char reason[COLUMNS_ERROR_SIZE];
     table->has_column_names = true;
-    return columns_parse_header(&table->columns, &table->row, reason)
-               ? ERROR_NONE
-               : window_refuse(window, reason, error);
+    if (!columns_parse_header(&table->columns, &table->row, reason)) {
+        return window_refuse(window, reason, error);
+    }
+    narrow_skipped_columns(table);
+    return ERROR_NONE;
 }
 
 /* --- rows ------------------------------------------------------------------------------------- */
@@ -416,6 +429,16 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
         }
     }
     return code;
+}
+
+bool table_skips_part_of_key(const struct table *table) {
+    struct slice part;
+    for (size_t at = 0; key_set_next(&table->sql.key_parts, &at, &part);) {
+        if (key_set_has(&table->columns.others, part)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void table_free(struct table *table) {

@@ -40,4 +40,6 @@ enum table_format table_detect(struct slice text, bool is_whole);
  * if the key does not expire. */
 enum error_code table_next(struct table *table, struct window *window, struct slice *key,
                            struct slice *value, int64_t *ttl_ms, bool *found, struct error *error);
+/* Whether a dump has declared a key that consists of the column `key` and a skipped column. */
+bool table_skips_part_of_key(const struct table *table);
 void table_free(struct table *table);

@@ -222,6 +222,19 @@ static int convert_entry(struct importer *importer, struct entry *entry) {
     return result == KEYV_CONVERTED ? loader_split(&importer->loader, entry, enqueue, importer) : 0;
 }
 
+/* A dump may declare its key after its rows, when it is too late to skip one. The whole file is
+ * therefore refused. */
+static int refuse_merged_keys(struct importer *importer) {
+    char message[ERROR_MESSAGE_SIZE];
+    snprintf(message, sizeof message,
+             "line %" PRIu64 ": conflict: this row repeats an earlier key, and the table's unique "
+             "key includes a skipped column; export a query that gives each row its own key",
+             importer->rival_line);
+    importer->entries.window.resume = RESUME_NEVER;
+    return importer->callbacks->refuse(importer->data, IMPORT_SYNTAX, importer->rival_line,
+                                       slice_of(message));
+}
+
 int importer_step(struct importer *importer) {
     const struct importer_callbacks *callbacks = importer->callbacks;
     struct entry entry;
@@ -232,6 +245,9 @@ int importer_step(struct importer *importer) {
         return callbacks->refuse(
             importer->data, IMPORT_SYNTAX, importer->entries.window.line,
             slice_of(is_encoding ? importer->text.error.message : error.message));
+    }
+    if (importer->rival_line != 0 && table_skips_part_of_key(&importer->entries.table)) {
+        return refuse_merged_keys(importer);
     }
     if (!found) {
         importer->is_done = true;

@@ -109,7 +109,24 @@ PLACES = {
         "\\connect -reuse-previous=on \"dbname='{database}'\"\n" + COPY,
         (("my app", "public"), ("my-app", "public")), "{database}.{schema}"),
     "pg_dumpall before 10.3": ("\\connect {database}\n" + PLAIN, DATABASES, "{database}"),
+    "pg_dump before 10.3": ("SET search_path = {schema}, pg_catalog;\n" + PLAIN, SCHEMAS,
+                            "{schema}"),
+    "a script with search_path": ("SET SESSION search_path TO '{schema}';\n" + PLAIN, SCHEMAS,
+                                  "{schema}"),
+    "pg_dumpall with search_path": (
+        "\\connect {database}\nSET search_path = {schema}, pg_catalog;\n" + PLAIN, DATABASES,
+        "{database}"),
 }  # fmt: skip
+
+# How dumps declare that COLUMNS are unique: within CREATE TABLE, or in a statement of its own.
+UNIQUE_KEYS = (
+    (", PRIMARY KEY (COLUMNS)", ""),
+    (", UNIQUE KEY `u` (COLUMNS(10)) USING BTREE", ""),
+    (", CONSTRAINT u UNIQUE (COLUMNS DESC)", ""),
+    ("", "ALTER TABLE ONLY keyv\n    ADD CONSTRAINT keyv_pkey PRIMARY KEY (COLUMNS);\n"),
+    ("", "ALTER TABLE `keyv`\n  ADD KEY `t` (tenant, `key`),\n  ADD UNIQUE KEY `u` (COLUMNS);\n"),
+    ("", "CREATE UNIQUE INDEX u ON keyv USING btree (COLUMNS);\n"),
+)
 
 # For each kind of Redis source: what it covers, and whether it can be known to be complete.
 SERVERS = {
@@ -230,6 +247,51 @@ class FileTest(SourceTest):
         for ordered, last in ((statements, b"4"), (statements[::-1], b"3")):
             self.run_cli("import", stdin="".join(ordered).encode())
             self.assertEqual(self.values()["k"], last)
+
+    def test_a_declared_key_decides_a_conflict(self):
+        api = Api(self.cluster[1])
+        for inner, after in UNIQUE_KEYS:
+            for columns, second, is_conflict in (
+                ('tenant, "key"', "'b', 'k'", True),
+                ('tenant, "key"', "'b', 'j'", False),
+                ('"key"', "'b', 'k'", False),
+                *([('tenant, "key"', "'a', 'k'", False)] if inner else []),
+            ):
+                dump = (f'CREATE TABLE keyv (tenant text, "key" text, value text, at int{inner});\n'
+                        "INSERT INTO keyv VALUES ('a', 'k', '1', 1);\n"
+                        f"REPLACE INTO keyv VALUES ({second}, '2', 2);\n{after}"
+                        "CREATE TABLE other (tenant, `key`, PRIMARY KEY (tenant, `key`));\n")
+                data = dump.replace("COLUMNS", columns).encode()
+                with self.subTest(data):
+                    before = self.values()
+                    for mode in (("--dry-run",), REPLACE):
+                        self.run_cli("import", *mode, stdin=data,
+                                     expect=LOCAL if is_conflict else OK)  # fmt: skip
+                    if is_conflict:
+                        self.assertEqual(self.values(), before)
+                        self.run_cli("import", "--skip-refused", stdin=data, expect=LOCAL)
+                    status = api.raw("POST", "/api/v1/import?project=default&format=sql", data)[0]
+                    self.assertEqual(status, 400 if is_conflict else 200)
+
+    def test_a_table_is_imported_whole_and_alone(self):
+        """Each dump is accepted until another table with a claim to the name has a row."""
+        tables = ("CREATE TABLE public.keyv (key text, value text);\n"
+                  "CREATE TABLE public.child (inherits int)\nINHERITS (public.x, public.keyv);\n"
+                  "CREATE TABLE public.grandchild (\n)\nINHERITS (public.child);\n"
+                  "CREATE TABLE public.stranger (\n)\nINHERITS (public.x);\n"
+                  "COPY public.child (key, value) FROM stdin;\n\\.\n")  # fmt: skip
+        for template in (COPY, QUALIFIED):
+            own = template.format(schema="public", key="k")
+            for table, problem in (("stranger", None), ("child", "INHERITS"),
+                                   ("grandchild", "INHERITS"), ('"Keyv"', "case")):  # fmt: skip
+                other = template.format(schema="public", key="j").replace("keyv", table)
+                for rows in (own + other, other + own):
+                    with self.subTest(rows):
+                        result = self.run_cli("import", *REPLACE, stdin=(tables + rows).encode(),
+                                              expect=LOCAL if problem else OK)  # fmt: skip
+                        self.assertIn(problem or "", result.err)
+                        self.assertEqual(self.values(), {"k": b"1"})
+        self.run_cli("import", stdin=(PLAIN + PLAIN.replace("keyv", "KEYV")).encode())
 
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
@@ -466,3 +528,8 @@ class ReplicaTest(SourceTest):
             redis.client().call("ACL", "SETUSER", "default", "-info")
             err = self.run_import(redis.url, ONCE)[1]
             self.assertEqual("all keys" in err, redis is self.primary, err)
+            err = self.run_cli("compare", redis.url).err
+            self.assertEqual("may be a replica" in err, redis is self.redis, err)
+            self.assertNotIn("other databases", err)
+            redis.client().call("ACL", "SETUSER", "default", "-select")
+            self.assertIn("other databases", self.run_cli("compare", redis.url).err)
