@@ -418,6 +418,7 @@ static int compare_all_databases(struct comparison *job) {
         code = check_source(job,
                             redis_source_databases(&job->nodes.all[i].source, &found, &job->error));
         theirs.used |= found.used;
+        theirs.is_unknown |= found.is_unknown;
         theirs.n_keys_in_unsupported_dbs += found.n_keys_in_unsupported_dbs;
     }
     code = code == EXIT_OK ? walk_find_databases(job->cli, &ours) : code;
@@ -428,6 +429,9 @@ static int compare_all_databases(struct comparison *job) {
             code = job->nodes.is_cluster ? list_database(job, database)
                                          : compare_database(job, database);
         }
+    }
+    if (code == EXIT_OK && theirs.is_unknown) {
+        cli_note(job->cli, "warning: " SOURCE_MAY_HIDE_DATABASES);
     }
     if (theirs.n_keys_in_unsupported_dbs > 0) {
         cli_note(job->cli, "Redis has %s in databases that the project lacks",
@@ -440,6 +444,11 @@ static int compare_all_databases(struct comparison *job) {
 static int report(struct comparison *job) {
     struct cli *cli = job->cli;
     const struct redis_node *stale = redis_nodes_find_stale(&job->nodes);
+    REDIS_NODES_EACH(node, &job->nodes) {
+        if (node->link.state == LINK_UNKNOWN) {
+            cli_note(cli, "warning: %s " SOURCE_MAY_BE_STALE, node->url.label);
+        }
+    }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_unsigned(&cli->out, "compared", job->state.count);

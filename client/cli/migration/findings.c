@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/json.h"
+#include "client/cli/migration/source_options.h"
 #include "client/cli/redis/redis_info.h"
 #include "client/cli/units.h"
 
@@ -48,8 +49,7 @@ void findings_report_skipped(const struct migration *migration) {
     const struct cli *cli = migration->cli;
     skipped_keys_print(&migration->skipped_keys, cli);
     if (migration->has_unknown_databases) {
-        cli_note(cli,
-                 "warning: the source may have keys in other databases; permit INFO to find them");
+        cli_note(cli, "warning: " SOURCE_MAY_HIDE_DATABASES);
     }
     if (migration->n_in_other_databases > 0) {
         cli_note(cli,

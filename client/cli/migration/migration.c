@@ -58,7 +58,7 @@ static const char *doubt_about_node(const struct migration *migration,
                "project with the primary";
     }
     if (node->link.state == LINK_UNKNOWN) {
-        return "it may be a replica that lacks recent writes; permit INFO to find out";
+        return "it " SOURCE_MAY_BE_STALE;
     }
     if (!node->source.uses_notifications) {
         return NULL;

@@ -7,6 +7,10 @@
 
 /* Follows the label of a source in messages. */
 #define SOURCE_IS_STALE "is a replica that is cut off from its primary, and may lack recent writes"
+/* The doubts about a source that refuses INFO. */
+#define SOURCE_MAY_BE_STALE "may be a replica that lacks recent writes; permit INFO to find out"
+#define SOURCE_MAY_HIDE_DATABASES                                                                  \
+    "the source may have keys in other databases; permit INFO to find them"
 
 /* `url` is NULL for a dump. The caller sets selection->has_all_databases, which is cleared if the
  * user names a database of the source. */
