@@ -30,8 +30,11 @@ function Doubts({ counted }: { counted: Counted }): JSX.Element {
                 </Notice>
             )}
             {counted.may_have_conflicts === true && (
-                <Notice tone="warning" title="Some keys were not checked for conflicts">
-                    <p>If two keys get the same name, the later one wins. The command line can check more keys.</p>
+                <Notice tone="warning" title="Some keys may conflict">
+                    <p>
+                        The file has too many keys to check, or rows with the same key differ in a skipped column. The last value of each key
+                        wins. The command line says which applies.
+                    </p>
                 </Notice>
             )}
         </>
