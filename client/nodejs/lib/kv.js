@@ -527,7 +527,7 @@ class Kv {
     }
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const limits = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
-    const place = this.#running.beginUpdate(this.#batch, key, limits.timeout);
+    const place = this.#running.beginUpdate(this.#batch, key, limits);
     return update({
       link: this.#batch,
       project: this.name,

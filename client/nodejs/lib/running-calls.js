@@ -125,11 +125,11 @@ class RunningCalls {
   /**
    * @param {object} link
    * @param {string} key
-   * @param {number} timeout
+   * @param {{ timeout: number, signal: AbortSignal | undefined }} limits
    */
-  beginUpdate(link, key, timeout) {
+  beginUpdate(link, key, limits) {
     this.#notify({ uses: [{ key, by: 'set' }], clears: false });
-    return this.#orderOf(link).beginUpdate(key, timeout);
+    return this.#orderOf(link).beginUpdate(key, limits);
   }
 
   /**

@@ -3,8 +3,8 @@
 // The function of an update may itself await a call that waits here, and nothing reveals whether it does. While such a
 // function is pending, a new call on its key therefore releases the updates of that key, as does the end of PATIENCE_MS.
 // A waiting call on several keys can pass the wait on to any key, so while there is one, a call on any key does the same.
-// A call whose own deadline precedes that of an update releases the updates ahead of it after half of its timeout,
-// because programs from before this order existed expect it to succeed.
+// A call that the wait could make fail also releases the updates ahead of it, because programs from before this order
+// existed expect it to succeed. See #limitWait().
 // Released updates stay correct because of their version check, and all other calls keep their order.
 //
 // A kv with strictOrder uses reserve() instead, whose places are released only when their calls end or the link closes.
@@ -21,6 +21,8 @@ const { PATIENCE_MS } = require('./turns.js');
 const WAITING_MAX = 100000;
 const WAITING_SIZE_MAX = 256 * 1024 * 1024;
 const ROUNDING_MS = 10; // A call of several steps passes on the rest of its timeout, which is then slightly shorter.
+const SIGNAL_WAIT_MS = 50; // A signal may be a deadline, whose time nothing reveals.
+const LONG_CHAIN_UPDATES = 8;
 
 /** @type {WeakMap<object, Set<UpdateOrder>>} For each link, the orders in which calls may be waiting. */
 const ordersOfLinks = new WeakMap();
@@ -106,6 +108,9 @@ class UpdateOrder {
   #wideWaiting = 0;
   #lastPosition = 0;
   #lastDeadline = -Infinity; // of all updates so far
+  /** @type {AbortSignal | undefined} */
+  #sharedSignal; // set if all updates so far have had the same one
+  #endedUpdates = 0;
   #waiting = 0;
   #waitingSize = 0;
   /** @type {{ holders: Set<Place> } | undefined} */
@@ -245,19 +250,27 @@ class UpdateOrder {
   }
 
   /**
-   * Returns the timer that keeps a waiting call from timing out behind an update that has more time.
+   * Returns the timer that keeps a waiting call from timing out behind an update that may have more time, or in a long
+   * chain of alternating updates and other calls. Without the order, the updates of such a chain could run concurrently.
+   * A chain that has stalled keeps its order, because a release would not help.
    * @param {Footprint} footprint
-   * @param {number} timeout
+   * @param {{ timeout: number, signal: AbortSignal | undefined }} limits a timeout of 0 starts after the wait
+   * @param {boolean} alternates whether this is an update that waits for another kind of call
    */
-  #limitWait(footprint, timeout) {
-    if (now() + timeout + ROUNDING_MS >= this.#lastDeadline) {
+  #limitWait(footprint, { timeout, signal }, alternates) {
+    const hasOwnSignal = signal !== undefined && signal !== this.#sharedSignal;
+    const mayEndFirst = hasOwnSignal || (timeout > 0 && now() + timeout + ROUNDING_MS < this.#lastDeadline);
+    if (!mayEndFirst && !alternates) {
       return undefined;
     }
+    const endedBefore = this.#endedUpdates;
     return setTimeout(() => {
-      for (const key of this.#wideWaiting > 0 ? [...this.#keys.values()] : select(this.#keys, footprint)) {
-        this.#release(key, [...key.holders]);
+      if (mayEndFirst || this.#endedUpdates - endedBefore >= LONG_CHAIN_UPDATES) {
+        for (const key of this.#wideWaiting > 0 ? [...this.#keys.values()] : select(this.#keys, footprint)) {
+          this.#release(key, [...key.holders]);
+        }
       }
-    }, timeout / 2);
+    }, Math.min(timeout / 2 || Infinity, hasOwnSignal ? SIGNAL_WAIT_MS : Infinity));
   }
 
   /**
@@ -285,7 +298,7 @@ class UpdateOrder {
     const expire = () => fail(this.#reserved ? strictTimeout() : errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline'));
     const waitMs = timeout || (this.#reserved ? strictWaitMs : 0);
     const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
-    const limit = timeout > 0 ? this.#limitWait(footprint, timeout) : undefined;
+    const limit = this.#limitWait(footprint, { timeout, signal }, false);
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
       if (this.#refusal !== undefined) {
@@ -324,14 +337,16 @@ class UpdateOrder {
 
   /**
    * @param {string} name the key
-   * @param {number} timeout
+   * @param {{ timeout: number, signal: AbortSignal | undefined }} limits
    * @returns {UpdatePlace}
    */
-  beginUpdate(name, timeout) {
+  beginUpdate(name, limits) {
     const footprint = { uses: [{ key: name }] };
+    const alternates = (this.#last.get(shortKey(name)) ?? this.#lastClear)?.isHolding === false;
     const place = this.#add(footprint, name.length);
-    const limit = place.predecessors > 0 ? this.#limitWait(footprint, timeout) : undefined;
-    this.#lastDeadline = Math.max(this.#lastDeadline, now() + timeout);
+    const limit = place.predecessors > 0 ? this.#limitWait(footprint, limits, alternates) : undefined;
+    this.#lastDeadline = Math.max(this.#lastDeadline, now() + limits.timeout);
+    this.#sharedSignal = this.#keys.size === 0 || limits.signal === this.#sharedSignal ? limits.signal : undefined;
     const [id] = place.ids;
     const key = this.#keys.get(id) ?? { updates: 0, holders: new Set(), functions: 0, spentMs: 0, writeMs: 0 };
     this.#keys.set(id, key);
@@ -353,6 +368,7 @@ class UpdateOrder {
       runFunction: (run) => this.#runFunction(key, run),
       end: () => {
         clearTimeout(limit);
+        this.#endedUpdates++;
         if (--key.updates === 0) {
           this.#keys.delete(id);
         }

@@ -95,12 +95,13 @@ test('a call that a synchronous function makes follows the update', async () => 
   assert.equal(await inner, 11);
 });
 
-// Returns a handle whose requests each take 10 ms.
-function distantHandle(timeout, options = {}) {
+// Returns a handle whose requests each take 10 ms, and end no earlier than `stallMs` from now.
+function distantHandle(timeout, options = {}, stallMs = 0) {
+  const resumesAt = Date.now() + stallMs;
   const link = new linkModule.MemoryLink('p', undefined, Date.now);
   const addNow = link.add.bind(link);
   link.add = (op, project, limit, size, valueSize, number, extra, resolve, ...rest) =>
-    addNow(op, project, limit, size, valueSize, number, extra, (value) => setTimeout(resolve, 10, value), ...rest);
+    addNow(op, project, limit, size, valueSize, number, extra, (value) => setTimeout(resolve, Math.max(10, resumesAt - Date.now()), value), ...rest);
   return /** @type {any} */ (new kvModule.Kv(link, 0, 'p', timeout, options));
 }
 
@@ -117,20 +118,54 @@ const LATER_CALLS = [
   (kv, key, limits) => kv.update(key, refuse, null, limits).catch((error) => assert.equal(error.message, 'refused')),
 ];
 
-test('no call times out behind updates that have more time than it has', async () => {
-  const runs = Object.entries(BACKLOGS).flatMap(([name, backlog]) => LATER_CALLS.flatMap((call) => [undefined, ...Object.values(JOINS)].map(async (join) => {
-    const kv = distantHandle(0);
-    const updates = backlog(kv);
-    const joined = join?.(kv);
-    await assert.doesNotReject(call(kv, join ? 'b' : 'a', { timeout: 150 }), `${name}, ${call}, ${join}`);
-    await Promise.all([...updates, joined]);
-    assert.equal(await kv.get('a'), updates.length);
-  })));
-  await Promise.all([...runs, advance(2000)]);
+function signalAfter(ms) {
+  const abort = new AbortController();
+  setTimeout(() => abort.abort(), ms);
+  return abort.signal;
+}
+
+for (const [limit, limitsOf] of Object.entries({ timeout: (ms) => ({ timeout: ms }), signal: (ms) => ({ signal: signalAfter(ms) }) })) {
+  test(`no ${limit} of a call ends behind updates that have more time`, async () => {
+    const runs = Object.entries(BACKLOGS).flatMap(([name, backlog]) => LATER_CALLS.flatMap((call) => [undefined, ...Object.values(JOINS)].map(async (join) => {
+      const kv = distantHandle(0);
+      const limits = limitsOf(150);
+      const updates = backlog(kv);
+      const others = [join?.(kv), kv.update('unrelated', add, null, limits)];
+      await assert.doesNotReject(call(kv, join ? 'b' : 'a', limits), `${name}, ${call}, ${join}`);
+      await Promise.all([...updates, ...others]);
+      assert.equal(await kv.get('a'), updates.length);
+    })));
+    await Promise.all([...runs, advance(2000)]);
+  });
+}
+
+// Each makes step i of a program whose updates do not conflict, so that it needs only a few round trips without an order.
+const ALTERNATIONS = [
+  ...LATER_CALLS.map((call) => (kv) => [kv.update('a', refuse).catch((error) => assert.equal(error.message, 'refused')), call(kv, 'a')]),
+  ...[
+    (kv, keys) => kv.getMany(keys), (kv, keys) => kv.deleteMany(keys), (kv) => kv.clear(),
+    (kv, [key, next]) => kv.atomic().get(key).get(next).commit(),
+    (kv, keys) => Promise.all(keys.map((key) => kv.getMany([key, 'shared']))),
+  ].map((join) => (kv, i) => [kv.update(`k${i}`, add), join(kv, [`k${i}`, `k${i + 1}`])]),
+];
+
+test('no call times out in a long chain of alternating updates and other calls', async () => {
+  const runs = ALTERNATIONS.map((step, number) => {
+    const kv = distantHandle(600);
+    return assert.doesNotReject(Promise.all(Array.from({ length: 80 }, (_, i) => step(kv, i)).flat()), `alternation ${number}`);
+  });
+  await Promise.all([...runs, advance(700)]);
+});
+
+test('alternating updates and other calls keep their order during a stall', async () => {
+  const kv = distantHandle(1000, {}, 600);
+  const calls = Array.from({ length: 10 }, () => [kv.update('a', add), kv.get('a')]).flat();
+  const [results] = await Promise.all([Promise.all(calls), advance(1000)]);
+  assert.deepEqual(results, calls.map((_, i) => (i >> 1) + 1));
 });
 
 test('updates keep their places if later calls have as much time, or use other keys', async () => {
-  const runs = [[600, undefined], [0, { timeout: 600 }]].flatMap(([timeout, limits]) => ['json', 'rich'].map(async (values) => {
+  const runs = [[600, undefined], [0, { timeout: 600 }], [0, { signal: signalAfter(600) }]].flatMap(([timeout, limits]) => ['json', 'rich'].map(async (values) => {
     const kv = distantHandle(timeout, { values });
     const calls = [...Array.from({ length: 20 }, () => kv.update('a', add, null, limits)), kv.get('b', { timeout: 50 })];
     const sum = kv.atomic().sum('a', 100).commit(limits);
