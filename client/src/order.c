@@ -537,6 +537,17 @@ void order_note_progress(struct request *request) {
     }
 }
 
+/* Progress is tracked for the whole handle. While other keys make some, the requests on a stuck key
+ * would otherwise take one timeout each. */
+static void stall_successors(const struct order_entry *entry) {
+    for (uint32_t i = 0; i < entry->n_claims; i++) {
+        const struct claim *at = entry->claims[i].next;
+        for (; at != NULL && !at->request->order.is_stalled; at = at->next) {
+            at->request->order.is_stalled = true;
+        }
+    }
+}
+
 /* The first request of a chain gains no more time, so a chain that is stuck still times out. */
 bool order_extend_deadline(struct request *request) {
     const ikv_client *client = request->client;
@@ -546,7 +557,9 @@ bool order_extend_deadline(struct request *request) {
     }
     uint64_t since_ms =
         follows_another(entry) ? handle_of(request)->progress_ms : entry->progress_ms;
-    if (since_ms == 0 || since_ms + client->options.timeout_ms <= client->now_ms) {
+    if (entry->is_stalled || since_ms == 0 ||
+        since_ms + client->options.timeout_ms <= client->now_ms) {
+        stall_successors(entry);
         return false;
     }
     request->deadline_ms = since_ms + client->options.timeout_ms;

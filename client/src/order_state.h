@@ -31,6 +31,7 @@ struct order_entry {
     bool has_later_write; /* It is a read, and a write of one of its keys waits for it. */
     bool is_held;         /* It waits for an earlier request, or is about to check again. */
     bool was_held;
+    bool is_stalled;  /* An earlier request on one of its keys has used up the default timeout. */
     bool is_underway; /* An attempt has been routed, and has not failed. */
     bool is_named;    /* A later request has been sent with its current sequence number. */
     bool is_bulk;     /* It follows a predecessor into the lane for large writes. */

@@ -249,10 +249,12 @@ class FetchLink extends CommandLink {
     return new Promise((resolve, reject) => {
       // The default timeout should detect a failure, not limit the length of a chain that makes progress.
       const expire = () => {
-        const left = call.hasDefaultTimeout && pipeline ? Math.floor(pipeline.order.progressOf(call) + call.timeout - now()) : 0;
+        const order = call.hasDefaultTimeout ? pipeline?.order : undefined;
+        const left = order ? Math.floor(order.progressOf(call) + call.timeout - now()) : 0;
         if (left > 0) {
           cancelTimer = setReplyTimer(expire, left);
         } else {
+          order?.stallSuccessors(call);
           fail(call.timeoutError());
         }
       };

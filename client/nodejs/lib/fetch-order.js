@@ -49,6 +49,7 @@ class Place {
   isFollowed = false; // A later call has named it with AFTER.
   isWaiting = false; // for an earlier call
   progressAt = -Infinity; // that of the order when the wait ended
+  isStalled = false; // An earlier call on one of its keys has used up the default timeout.
   isOver = false;
 
   /**
@@ -195,7 +196,23 @@ class CallOrder {
    * @param {Call} call
    */
   progressOf({ place }) {
-    return place?.isWaiting ? this.#progressAt : place?.progressAt ?? -Infinity;
+    if (place === undefined || place.isStalled) {
+      return -Infinity;
+    }
+    return place.isWaiting ? this.#progressAt : place.progressAt;
+  }
+
+  /**
+   * Progress is tracked for the whole kv. While other keys make some, the calls on a stuck key would otherwise take one
+   * timeout each.
+   * @param {Call} call one that has used up the default timeout
+   */
+  stallSuccessors({ place }) {
+    for (const { next } of place?.claims ?? []) {
+      for (let claim = next; claim !== undefined && !claim.place.isStalled; claim = claim.next) {
+        claim.place.isStalled = true;
+      }
+    }
   }
 
   /**

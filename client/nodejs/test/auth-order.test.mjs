@@ -308,6 +308,20 @@ test('the default timeout limits a stall of the writes ahead, and an explicit on
   assert.ok(!(await Promise.all(times(20, () => outcome(kv.set('stuck', LARGE))))).includes('done'));
 });
 
+test('progress on other keys does not give each call of a stuck chain its own timeout', async () => {
+  let isStuck = false;
+  const exchange = async (body, send) => (isStuck && body.includes('stuck') ? new Response('', { status: 429 }) : send());
+  const { kv } = await spiedStore(exchange, { timeout: 1500 });
+  isStuck = true;
+  const began = performance.now();
+  const stuck = Promise.allSettled(times(40, (i) => (i % 4 === 3 ? kv.get('stuck') : kv.set('stuck', LARGE)))).finally(() => (isStuck = false));
+  while (isStuck && performance.now() - began < 12000) {
+    await Promise.allSettled([kv.incr('other'), kv.command(['EVAL_RO', 'return 1', 1, 'other']), sleep(50)]);
+  }
+  assert.equal(isStuck, false);
+  assert.ok((await stuck).every(({ status }, i) => i % 4 === 3 || status === 'rejected'));
+});
+
 test('calls with hundreds of predecessors share their requests', async () => {
   const { kv, bodies } = await spiedStore();
   const keys = times(300, (i) => `key:${i}`);

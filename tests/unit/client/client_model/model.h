@@ -123,6 +123,8 @@ struct model {
     unsigned n_splits;
     bool loses_replies;
     unsigned ordered_call_ms;     /* how long a lane needs for each call of order.c */
+    const char *ordered_key;      /* If this is set, the new calls of order.c use only this key. */
+    bool is_key_a_stuck;          /* The nodes refuse the calls of order.c that use the key "a". */
     const char *outage_error;     /* If this is set, the nodes refuse everything with it. */
     unsigned slow_project;        /* the project whose requests take SLOW_MS, or 0 */
     unsigned slow_login;          /* the project whose token takes SLOW_MS to check, or 0 */

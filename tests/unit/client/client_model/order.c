@@ -66,6 +66,9 @@ void order_model_call(ikv_project *project, unsigned handle, uint32_t timeout_ms
     for (unsigned left = draw(100); left >= shapes[shape].weight; shape++) {
         left -= shapes[shape].weight;
     }
+    if (model.ordered_key != NULL && strcmp(shapes[shape].words[0], "FLUSHDB") == 0) {
+        shape = 0;
+    }
     REQUIRE(n_calls < ORDERED_CALLS_MAX, "calls");
     struct ordered_call *call = &calls[n_calls];
     *call = (struct ordered_call){.handle = handle, .access = shapes[shape].access};
@@ -76,6 +79,7 @@ void order_model_call(ikv_project *project, unsigned handle, uint32_t timeout_ms
     for (const char *word; (word = shapes[shape].words[argc]) != NULL; argc++) {
         if (strcmp(word, "K") == 0) {
             unsigned key = draw(2) ? 0 : draw(KEYS);
+            key = model.ordered_key != NULL ? (unsigned)(model.ordered_key[0] - 'a') : key;
             call->keys |= 1U << key;
             word = names[key];
         }
@@ -140,6 +144,10 @@ void order_model_execute(struct stream *stream, const struct once_prefix *once, 
     }
     if (stored == NULL && has_missing_predecessor(once, done)) {
         buffer_printf(&stream->out, "-BUSY a predecessor has not taken effect\r\n");
+        return;
+    }
+    if (model.is_key_a_stuck && (call->keys & 1) != 0) {
+        buffer_printf(&stream->out, "-TRYAGAIN later\r\n");
         return;
     }
     if (stored == NULL) {

@@ -691,6 +691,36 @@ TEST(the_default_timeout_does_not_limit_the_length_of_a_chain) {
     }
 }
 
+static void run_stuck_key(void) {
+    enum { STEP_MS = DEFAULT_TIMEOUT_MS / 10 };
+    open_ordered_handles();
+    model.is_key_a_stuck = true;
+    model.ordered_key = "a";
+    for (unsigned i = 0; i < 30; i++) {
+        order_model_call(model.handles[0].project, 0, 0);
+        run_for(draw(20));
+    }
+    model.ordered_key = "b";
+    for (unsigned ms = 0; ms < 3 * DEFAULT_TIMEOUT_MS; ms += STEP_MS) {
+        for (unsigned i = 0; i < 4; i++) {
+            order_model_call(model.handles[0].project, 0, 0);
+        }
+        run_for(STEP_MS);
+    }
+    run_for(DEFAULT_TIMEOUT_MS / 2);
+    REQUIRE(model.n_pending == 0, "the calls on a stuck key do not take one timeout each");
+    REQUIRE(order_model_check() >= 30, "the key is stuck");
+}
+
+TEST(progress_on_other_keys_does_not_prolong_a_stuck_chain) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(20, 100); seed++) {
+        draw_large_model(seed, true);
+        model.login = LOGIN_NONE;
+        run_round(run_stuck_key);
+    }
+}
+
 TEST(watches_are_limited_per_project_and_in_total) {
     draw_model(tests_seed());
     model.login = LOGIN_NONE;
