@@ -781,6 +781,7 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
         entry->namespace_size = row_cell(&entries->table.row, positions[COLUMN_NAMESPACE]).size;
         entry->key_form = entries->table.key_form;
         entry->is_form_uncertain = entries->table.is_form_uncertain;
+        entry->skipped_form = entries->table.skipped_form;
         entry->expires_ms = entries->table.expires_ms;
         entries->n_non_json_values += entries->table.had_non_json_value;
         return finish_entry(entries, entry, found, error);

@@ -69,6 +69,7 @@ struct entry {
     unsigned database;
     uint32_t key_form;      /* see formats/key_form.h */
     bool is_form_uncertain; /* it covers columns that may not belong to the source's key */
+    uint32_t skipped_form;  /* covers those columns if `key_form` is certain; or else 0 */
     int64_t ttl_ms;         /* 0: none */
     int64_t expires_ms;     /* alternative to ttl_ms: a Unix time, or 0 if not given */
     bool has_expiry_field;  /* the format records expiry itself, even if this entry has none */

@@ -1,11 +1,18 @@
 #include "formats/table/sql_dump.h"
 
+#include "base/mem.h"
 #include "base/settings_text.h"
 #include "formats/table/copy_text.h"
 #include "formats/table/sql_unique.h"
 #include "formats/table/sql_value.h"
 
-enum { SKIPPED_TABLE_NAMES_MAX = 5, CHILDREN_BYTES_MAX = 256 * 1024 };
+enum {
+    SKIPPED_TABLE_NAMES_MAX = 5,
+    CHILDREN_BYTES_MAX = 256 * 1024,
+    DEFINITIONS_BYTES_MAX = 256 * 1024,
+    /* Each table name copies the current database and schema. No database permits such names. */
+    PLACE_BYTES_MAX = 1024
+};
 
 struct parser {
     struct sql_dump *dump;
@@ -59,6 +66,9 @@ static void add_qualifier(struct table_name *name, struct slice qualifier) {
 static enum row_status parse_table(struct sql_text *text, struct table_name *name) {
     const struct sql_dialect *dialect = text->dialect;
     bool is_qualified = false;
+    if (dialect->database.size + dialect->schema.size > PLACE_BYTES_MAX) {
+        return sql_fail(text, "the name of the current database or schema is too long");
+    }
     buffer_append_slice(&name->database, buffer_slice(&dialect->database));
     enum row_status status = parse_name_part(text, name);
     for (; status == ROW_OK && sql_accept_char(text, '.'); is_qualified = true) {
@@ -118,33 +128,56 @@ static bool is_child(const struct sql_dump *dump, const struct table_name *name)
 /* Different tables that match the requested name must not be merged. */
 static enum row_status record_table_database(struct parser *parser, const struct table_name *name) {
     struct sql_dump *dump = parser->dump;
-    if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
+    if (dump->has_rows &&
+        !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
         return sql_fail(&parser->text,
                         "several databases in the dump have a table of this name; use --table "
                         "DATABASE.TABLE or SCHEMA.TABLE, or DATABASE.SCHEMA.TABLE for pg_dumpall");
     }
-    if (dump->found && (dump->is_quoted || name->is_quoted) &&
+    if (dump->has_rows && (dump->is_quoted || name->is_quoted) &&
         !slice_equal(buffer_slice(&dump->spelling), buffer_slice(&name->table))) {
         return sql_fail(&parser->text, "several tables in the dump have this name, apart from its "
                                        "case; dump only one of them");
     }
-    if (!dump->found) {
+    if (!dump->has_rows) {
         buffer_append_slice(&dump->spelling, buffer_slice(&name->table));
         dump->is_quoted = name->is_quoted;
         buffer_append_slice(&dump->database, buffer_slice(&name->database));
     }
-    dump->found = true;
-    dump->starts_statement = true;
+    dump->has_rows = true;
     return ROW_OK;
 }
 
 /* --- columns ---------------------------------------------------------------------------------- */
 
-static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *names) {
+static void definition_free(struct sql_definition *definition) {
+    buffer_free(&definition->name);
+    row_free(&definition->columns);
+}
+
+/* Returns the table's latest definition. CREATE TABLE may qualify the name in another way, so the
+ * default is the latest definition of any table of that name. */
+static const struct sql_definition *find_definition(const struct sql_dump *dump,
+                                                    const struct table_name *name) {
+    static const struct sql_definition none = {.bytea_columns = 0};
+    if (dump->n_definitions == 0) {
+        return &none;
+    }
+    struct buffer full = full_name(name);
+    size_t n = dump->n_definitions;
+    while (n > 0 &&
+           !slice_equal(buffer_slice(&dump->definitions[n - 1].name), buffer_slice(&full))) {
+        n--;
+    }
+    buffer_free(&full);
+    return &dump->definitions[(n > 0 ? n : dump->n_definitions) - 1];
+}
+
+static uint32_t find_bytea_cells(const struct sql_definition *table, const struct row *names) {
     uint32_t cells = 0;
-    for (size_t column = 0; column < dump->columns.count; column++) {
-        for (size_t i = 0; (dump->bytea_columns >> column & 1) != 0 && i < names->count; i++) {
-            cells |= (uint32_t)slice_equal(row_cell(names, i), row_cell(&dump->columns, column))
+    for (size_t column = 0; column < table->columns.count; column++) {
+        for (size_t i = 0; (table->bytea_columns >> column & 1) != 0 && i < names->count; i++) {
+            cells |= (uint32_t)slice_equal(row_cell(names, i), row_cell(&table->columns, column))
                      << i;
         }
     }
@@ -152,11 +185,11 @@ static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *
 }
 
 /* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
-static enum row_status parse_columns(struct parser *parser) {
+static enum row_status parse_columns(struct parser *parser, const struct sql_definition *table) {
     struct sql_text *text = &parser->text;
     if (!sql_accept_char(text, '(')) {
-        if (parser->dump->columns.count > 0) {
-            row_copy(parser->row, &parser->dump->columns);
+        if (table->columns.count > 0) {
+            row_copy(parser->row, &table->columns);
             *parser->names = SQL_CREATE_TABLE_COLUMNS;
         }
         return ROW_OK;
@@ -188,11 +221,9 @@ static bool is_constraint(const struct sql_text *text, struct slice word) {
 
 /* Reads the column names that follow the table name in a complete CREATE TABLE statement. Records
  * none if the syntax is unexpected. */
-static void record_columns(struct sql_dump *dump, struct sql_text *text) {
-    struct row *columns = &dump->columns;
-    dump->bytea_columns = 0;
+static void record_columns(struct sql_definition *table, struct sql_text *text) {
+    struct row *columns = &table->columns;
     enum row_status status = sql_accept_char(text, '(') ? ROW_OK : ROW_BAD;
-    row_clear(columns);
     while (status == ROW_OK) {
         size_t start = columns->text.size;
         sql_skip_space(text);
@@ -206,7 +237,7 @@ static void record_columns(struct sql_dump *dump, struct sql_text *text) {
             status = ROW_BAD;
         } else if (status == ROW_OK &&
                    (sql_accept_word(text, "bytea") || sql_accept_word(text, "\"bytea\""))) {
-            dump->bytea_columns |= UINT32_C(1) << (columns->count - 1);
+            table->bytea_columns |= UINT32_C(1) << (columns->count - 1);
         }
         status = status == ROW_OK ? sql_skip_list_item(text) : status;
         if (status == ROW_OK && !sql_accept_char(text, ',')) {
@@ -214,6 +245,20 @@ static void record_columns(struct sql_dump *dump, struct sql_text *text) {
         }
     }
     row_clear(columns);
+}
+
+/* Once the list is full, each new definition replaces the last one. */
+static void add_definition(struct sql_dump *dump, const struct table_name *name,
+                           struct sql_text *text) {
+    struct sql_definition definition = {.name = full_name(name)};
+    record_columns(&definition, text);
+    if (dump->definitions_bytes > DEFINITIONS_BYTES_MAX) {
+        definition_free(&dump->definitions[--dump->n_definitions]);
+    }
+    dump->definitions_bytes +=
+        sizeof definition + definition.name.capacity + definition.columns.text.capacity;
+    ARRAY_GROW(dump->definitions, dump->n_definitions, dump->definitions_capacity, 1);
+    dump->definitions[dump->n_definitions++] = definition;
 }
 
 /* --- definitions ------------------------------------------------------------------------------ */
@@ -267,7 +312,7 @@ static void note_definition(struct sql_dump *dump, struct sql_text text, enum de
     if (has_name && is_wanted(dump, &name)) {
         sql_find_key_parts(text, kind == DEFINES_UNIQUE_INDEX, &dump->key_parts);
         if (kind == DEFINES_TABLE) {
-            record_columns(dump, &text);
+            add_definition(dump, &name, &text);
         }
     } else if (has_name && kind == DEFINES_TABLE && !has_too_many_children(dump) &&
                inherits_from_wanted(dump, text)) {
@@ -314,17 +359,21 @@ static enum row_status refuse_child_rows(struct parser *parser) {
 }
 
 /* Reads the table name of INSERT INTO or COPY, and sets *wanted or *child. For the requested table,
- * stores the column names in the row. */
-static enum row_status enter_table(struct parser *parser, bool *wanted, bool *child) {
+ * stores the column names in the row. A table without rows cannot be merged with another. */
+static enum row_status enter_table(struct parser *parser, bool has_rows, bool *wanted,
+                                   bool *child) {
     struct sql_dump *dump = parser->dump;
     struct table_name name = {.table = {0}};
     enum row_status status = parse_table(&parser->text, &name);
     *wanted = status == ROW_OK && is_wanted(dump, &name);
     *child = status == ROW_OK && is_child(dump, &name);
     if (*wanted) {
-        status = parse_columns(parser);
-        dump->bytea_cells = find_bytea_cells(dump, parser->row);
-        status = status == ROW_OK ? record_table_database(parser, &name) : status;
+        const struct sql_definition *definition = find_definition(dump, &name);
+        status = parse_columns(parser, definition);
+        dump->bytea_cells = find_bytea_cells(definition, parser->row);
+        status = status == ROW_OK && has_rows ? record_table_database(parser, &name) : status;
+        dump->found |= status == ROW_OK;
+        dump->starts_statement |= status == ROW_OK;
     } else if (status == ROW_OK && dump->others.count < SKIPPED_TABLE_NAMES_MAX) {
         key_set_add(&dump->others, buffer_slice(&name.table));
     }
@@ -357,7 +406,7 @@ static enum row_status read_insert(struct parser *parser) {
     }
     sql_skip_space(text);
     text->dialect->has_backticks = text->dialect->has_backticks || sql_peek(text, 0) == '`';
-    enum row_status status = enter_table(parser, &wanted, &child);
+    enum row_status status = enter_table(parser, true, &wanted, &child);
     if (status == ROW_OK && !wanted) {
         return child ? refuse_child_rows(parser) : sql_skip_simple(text);
     }
@@ -369,12 +418,9 @@ static enum row_status read_insert(struct parser *parser) {
     return *parser->names != SQL_DATA_ROW ? ROW_OK : ROW_NONE;
 }
 
-static enum row_status read_copy(struct parser *parser) {
-    struct sql_text *text = &parser->text;
-    bool wanted, child;
-    text->dialect->strings = SQL_STRINGS_PLAIN;
-    enum row_status status = enter_table(parser, &wanted, &child);
-    status = status == ROW_OK ? sql_skip_statement(text, false) : status;
+/* Skips the rest of a COPY statement and of its line. */
+static enum row_status skip_to_copy_data(struct sql_text *text) {
+    enum row_status status = sql_skip_statement(text, false);
     if (status != ROW_NONE) {
         return status;
     }
@@ -384,6 +430,26 @@ static enum row_status read_copy(struct parser *parser) {
         return sql_at_end(text);
     }
     text->at = (size_t)(end + 1 - text->text.data);
+    return ROW_OK;
+}
+
+static enum row_status read_copy(struct parser *parser) {
+    struct sql_text *text = &parser->text;
+    bool wanted, child;
+    text->dialect->strings = SQL_STRINGS_PLAIN;
+    struct sql_text ahead = *text;
+    enum row_status status = skip_to_copy_data(&ahead);
+    struct slice data = slice_make(ahead.text.data + ahead.at, ahead.text.size - ahead.at);
+    if (status == ROW_INCOMPLETE || (data.size < strlen("\\.\r\n") && !text->is_whole)) {
+        return ROW_INCOMPLETE;
+    }
+    bool is_empty = slice_has_prefix(data, "\\.\n") || slice_has_prefix(data, "\\.\r\n") ||
+                    slice_equal(data, slice_of("\\."));
+    status = enter_table(parser, !is_empty, &wanted, &child);
+    status = status == ROW_OK ? skip_to_copy_data(text) : status;
+    if (status != ROW_OK) {
+        return status;
+    }
     parser->dump->state = wanted ? SQL_COPY : child ? SQL_COPY_CHILD : SQL_COPY_SKIPPED_TABLE;
     return *parser->names != SQL_DATA_ROW ? ROW_OK : ROW_NONE;
 }
@@ -675,5 +741,8 @@ void sql_dump_free(struct sql_dump *dump) {
     sql_dialect_free(&dump->dialect);
     buffer_free(&dump->spelling);
     buffer_free(&dump->database);
-    row_free(&dump->columns);
+    for (size_t i = 0; i < dump->n_definitions; i++) {
+        definition_free(&dump->definitions[i]);
+    }
+    mem_free(dump->definitions);
 }

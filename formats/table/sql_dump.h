@@ -8,22 +8,32 @@
 
 enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE, SQL_COPY_CHILD };
 
+/* What one CREATE TABLE says about a table of the requested name. */
+struct sql_definition {
+    struct buffer name; /* with its database and schema */
+    struct row columns;
+    uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
+};
+
 /* Starts as {.table = name}, which may be DATABASE.NAME, SCHEMA.NAME or DATABASE.SCHEMA.NAME. */
 struct sql_dump {
     const char *table;
     struct sql_dialect dialect;
     enum sql_state state;
     bool found;               /* the table has been seen */
-    struct buffer database;   /* the database in which it was seen */
+    bool has_rows;            /* it has been seen with a row */
+    struct buffer database;   /* the database of that row */
     struct buffer spelling;   /* its name at that point */
     bool is_quoted;           /* that name was in quotes */
     bool starts_statement;    /* a new statement begins, which may have other columns */
-    struct row columns;       /* of the table, as CREATE TABLE names them */
-    uint32_t bytea_columns;   /* a bit for each of `columns` that has the type bytea */
-    uint32_t bytea_cells;     /* the same, in the column order of the current statement */
+    uint32_t bytea_cells;     /* a bit for each column of the current statement that is a bytea */
     struct key_set others;    /* the first skipped tables, for an error message */
     struct key_set key_parts; /* the columns that identify a row; see sql_unique.h */
     struct key_set children;  /* the full names of the tables that inherit from it */
+    /* A dump may define the tables of all schemas before the rows of any. */
+    struct sql_definition *definitions;
+    size_t n_definitions, definitions_capacity;
+    size_t definitions_bytes;
 };
 
 /* The kind of row that sql_dump_read() returned. */

@@ -143,6 +143,11 @@ static uint32_t form_of_skipped_cells(const struct table *table) {
     return form;
 }
 
+static bool skips_namespace_and_more(const struct columns *columns) {
+    return columns->ignored_namespace != ROW_CELLS_MAX &&
+           (columns->skipped & ~(UINT32_C(1) << columns->ignored_namespace)) != 0;
+}
+
 /* Newer Keyv tables store the namespace in its own column. Their `expires` column duplicates the
  * expiry time in the value. */
 static enum error_code parse_keyv(struct table *table, const struct window *window,
@@ -184,6 +189,7 @@ static enum error_code parse_deno(struct table *table, const struct window *wind
     ok = ok && deno_value_of_row(&deno, *value, encoding);
     table->key_form = deno.key_form;
     table->is_form_uncertain = false;
+    table->skipped_form = KEY_FORM_VERBATIM;
     table->had_non_json_value = deno.had_non_json_type;
     *key = buffer_slice(&table->key);
     *value = buffer_slice(&table->value);
@@ -229,6 +235,8 @@ static enum error_code parse_row(struct table *table, const struct window *windo
     table->is_form_uncertain =
         table->key_form == KEY_FORM_VERBATIM && table->columns.others.count > 0;
     table->key_form = table->is_form_uncertain ? form_of_skipped_cells(table) : table->key_form;
+    table->skipped_form = skips_namespace_and_more(&table->columns) ? form_of_skipped_cells(table)
+                                                                    : KEY_FORM_VERBATIM;
     enum error_code code = parse_keyv(table, window, key, *value, error);
     return code == ERROR_NONE ? parse_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
 }

@@ -28,6 +28,7 @@ struct table {
     struct buffer value;
     uint32_t key_form;       /* of the row's key; see formats/key_form.h */
     bool is_form_uncertain;  /* as in struct entry */
+    uint32_t skipped_form;   /* as in struct entry */
     int64_t expires_ms;      /* the row's expiry as a Unix time, or 0 if not given */
     bool had_non_json_value; /* the row's value contained a type that JSON lacks */
 };

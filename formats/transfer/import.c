@@ -6,6 +6,7 @@
 
 #include "base/json.h"
 #include "formats/input/field.h"
+#include "formats/key_form.h"
 #include "formats/transfer/import_internal.h"
 #include "os/clock.h"
 
@@ -142,10 +143,13 @@ static int check_conflict(struct importer *importer, const struct entry *entry,
                           struct import_target **target) {
     char label[ENTRIES_LABEL_SIZE], message[ERROR_MESSAGE_SIZE];
     uint64_t scope = (*target)->id * LIMIT_DATABASES + entry->database;
-    if (origins_add(&importer->origins, scope, entry->key, entry->key_form)) {
+    bool is_same = origins_add(&importer->origins, scope, entry->key, entry->key_form);
+    /* The second form of a key is recorded in a scope of its own. */
+    if (is_same && (entry->skipped_form == KEY_FORM_VERBATIM ||
+                    origins_add(&importer->origins, ~scope, entry->key, entry->skipped_form))) {
         return 0;
     }
-    if (entry->is_form_uncertain) { /* The row may be a later version of the same key. */
+    if (is_same || entry->is_form_uncertain) { /* The row may be a later version of the same key. */
         importer->rival_line = importer->rival_line != 0 ? importer->rival_line : entry->line;
         return 0;
     }

@@ -32,7 +32,7 @@ static enum row_status read_row(enum kind kind, struct sql_dump *sql, struct sli
     }
 }
 
-/* Appends all cells to `out`; false: something in the text is refused. */
+/* Appends all cells and declarations to `out`; false: something in the text is refused. */
 static bool read_all(enum kind kind, struct slice text, size_t step, struct buffer *out) {
     struct sql_dump sql = {.table = "keyv"};
     struct row row = {.count = 0};
@@ -54,6 +54,9 @@ static bool read_all(enum kind kind, struct slice text, size_t step, struct buff
         }
         at += used;
     }
+    /* These decide whether an import is refused. */
+    buffer_put_bytes(out, buffer_slice(&sql.key_parts.names));
+    buffer_put_bytes(out, buffer_slice(&sql.children.names));
     row_free(&row);
     sql_dump_free(&sql);
     return status != ROW_BAD;

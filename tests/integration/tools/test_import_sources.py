@@ -1,6 +1,7 @@
 """Two rules hold for every source of an import: two keys that would get one name are a reported
 conflict, and a source that may be incomplete or outdated never counts as all keys."""
 
+import itertools
 import json
 import re
 import signal
@@ -224,10 +225,38 @@ class FileTest(SourceTest):
                     self.run_cli(*words, "--table", selected, stdin=first + second)
                     self.assertEqual(self.values(), {place["key"]: b"1"})
 
+    def test_an_empty_table_of_the_same_name_has_no_effect(self):
+        own = ("CREATE TABLE {name} (key text, value bytea);\n",
+               "INSERT INTO {name} VALUES ('k', '\\x31');\n",
+               "COPY {name} (key, value) FROM stdin;\nk\t\\\\x31\n\\.\n")  # fmt: skip
+        empty = ("CREATE TABLE {name} (value text, key text);\n", "",
+                 "COPY {name} (value, key) FROM stdin;\n\\.\n")  # fmt: skip
+        for name, (table, places, _) in PLACES.items():
+            head, table_name = re.match(r"(?s)(.*)(?:COPY|INSERT INTO) (\S+)", table).groups()
+            for rows, step in itertools.product((1, 2), (1, -1)):
+                dump = ""
+                for part in (0, rows):  # pg_dump defines all tables before their rows.
+                    for texts, (database, schema) in list(zip((own, empty), places))[::step]:
+                        text = head + texts[part].replace("{name}", table_name)
+                        dump += text.format(database=database, schema=schema)
+                with self.subTest(name, dump=dump):
+                    self.run_cli("import", "--format", "sql", *REPLACE, stdin=dump.encode())
+                    self.assertEqual(self.values(), {"k": b"1"})
+
+    def test_a_long_place_is_refused(self):
+        """The parser copies the place for each table name, which would take quadratic time."""
+        for name, (table, _, _) in PLACES.items():
+            if "{" in table.split("keyv")[0].rpartition("\n")[0]:
+                with self.subTest(name):
+                    dump = table.format(database="d" * 2000, schema="s" * 2000, key="k").encode()
+                    result = self.run_cli("import", "--format", "sql", stdin=dump, expect=LOCAL)
+                    self.assertIn("too long", result.err)
+
     def test_a_skipped_column_may_hide_a_conflict(self):
         api = Api(self.cluster[1])
         for kind, head, row in (
             ("csv", "tenant,key,value\n", "%s,%s,%d\n"),
+            ("csv", "namespace,tenant,key,value\n", "n,%s,%s,%d\n"),
             ("sql", "CREATE TABLE keyv(tenant, key, value);\n",
              "INSERT INTO keyv VALUES('%s','%s',%d);\n"),
             ("sql", "", "COPY keyv (tenant, key, value) FROM stdin;\n%s\t%s\t%d\n\\.\n"),
@@ -250,16 +279,16 @@ class FileTest(SourceTest):
 
     def test_a_declared_key_decides_a_conflict(self):
         api = Api(self.cluster[1])
-        for inner, after in UNIQUE_KEYS:
+        for (inner, after), extra in itertools.product(UNIQUE_KEYS, ("note", "namespace")):
             for columns, second, is_conflict in (
                 ('tenant, "key"', "'b', 'k'", True),
                 ('tenant, "key"', "'b', 'j'", False),
                 ('"key"', "'b', 'k'", False),
                 *([('tenant, "key"', "'a', 'k'", False)] if inner else []),
             ):
-                dump = (f'CREATE TABLE keyv (tenant text, "key" text, value text, at int{inner});\n'
-                        "INSERT INTO keyv VALUES ('a', 'k', '1', 1);\n"
-                        f"REPLACE INTO keyv VALUES ({second}, '2', 2);\n{after}"
+                dump = (f'CREATE TABLE keyv (tenant, "key" text, value, at int, {extra}{inner});\n'
+                        "INSERT INTO keyv VALUES ('a', 'k', '1', 1, 'n');\n"
+                        f"REPLACE INTO keyv VALUES ({second}, '2', 2, 'n');\n{after}"
                         "CREATE TABLE other (tenant, `key`, PRIMARY KEY (tenant, `key`));\n")
                 data = dump.replace("COLUMNS", columns).encode()
                 with self.subTest(data):
