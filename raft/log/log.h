@@ -189,7 +189,7 @@ struct log_stats {
     struct histogram sync; /* how long each fdatasync took */
     uint64_t queued_bytes; /* waiting for the log thread */
 
-    uint64_t latest_batch_ms; /* the time to write and sync the latest batch */
+    uint64_t latest_batch_ms; /* the time to write and sync the latest batch or seal */
     uint64_t latest_batch_bytes;
 };
 struct log_stats log_stats(struct log *log);

@@ -113,6 +113,10 @@ static void thread_main(void *context) {
             log_writer_seal(log->writer);
         }
         uv_mutex_lock(&shared->mutex);
+        /* In an idle log, only the seal can show that a slow write was an exception. */
+        const struct log_writer_stats stats = log_writer_stats(log->writer);
+        shared->stats.latest_batch_ms = stats.latest_batch_ms;
+        shared->stats.latest_batch_bytes = stats.latest_batch_bytes;
         if (closing && shared->queued.first == NULL && log_writer_sealed(log->writer)) {
             break;
         }

@@ -170,17 +170,19 @@ uint64_t assessment_unstable_ms(const struct assessment *assessment) {
                : 0;
 }
 
-/* The candidate and then the voter must each write a vote within one election timeout. Call this
- * before measure_log() notes the new batches. */
+/* The candidate and then the voter must each write a vote before the candidate gives up, which it
+ * does after one to two election timeouts. Below the limit, that succeeds after some attempts. Call
+ * this before measure_log() notes the new batches. */
 static void judge_latest_write(struct assessment *assessment,
                                const struct assessment_input *input) {
-    uint64_t until_ms = input->now_ms + FITNESS_SLOW_LOG_MS;
-    if (input->log_batches != assessment->log_batches) {
-        uint64_t limit_ms = assessment->unit_ms / 2 + input->latest_batch_bytes / LOG_BYTES_PER_MS;
-        assessment->slow_log_until_ms = input->latest_batch_ms >= limit_ms ? until_ms : 0;
-    } else if (assessment->log_wait_ms >=
-               FITNESS_SYMPTOM_UNITS * assessment->unit_ms + assessment->log_allowance_ms) {
-        assessment->slow_log_until_ms = until_ms;
+    bool has_new_batch = input->log_batches != assessment->log_batches;
+    uint64_t stall_ms = FITNESS_SYMPTOM_UNITS * assessment->unit_ms + assessment->log_allowance_ms;
+    bool is_stalling = !has_new_batch && assessment->log_wait_ms >= stall_ms;
+    uint64_t limit_ms = assessment->unit_ms * 4 / 5 + input->latest_batch_bytes / LOG_BYTES_PER_MS;
+    if (!is_stalling && input->latest_batch_ms < limit_ms) {
+        assessment->slow_log_until_ms = 0;
+    } else if (is_stalling || has_new_batch) {
+        assessment->slow_log_until_ms = input->now_ms + FITNESS_SLOW_LOG_MS;
     }
 }
 

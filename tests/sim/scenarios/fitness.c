@@ -144,13 +144,14 @@ static void cut_one_link(struct node *leader) {
     set_cut(leader->id, leader->id % cluster_options()->n_nodes + 1, true);
 }
 
+static void (*const leader_faults[])(struct node *) = {add_no_fault, hang_disk, fill_disk,
+                                                       cut_one_link};
+
 /* Every quorum has a slow disk, so an election would leave the shard without a leader for as long
  * as that lasts. The seeds combine each fault of the leader with each size and speed. The clients
  * then pause, which hides the slowness, and finally the leader yields to repaired nodes. */
 SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 24) {
-    static void (*const faults[])(struct node *) = {add_no_fault, hang_disk, fill_disk,
-                                                    cut_one_link};
-    static const unsigned sync_ms[] = {600, 1300, 5000};
+    static const unsigned sync_ms[] = {450, 1300, 5000};
     unsigned fault = scenario_seed() % 4, n_nodes = scenario_seed() / 4 % 2 == 0 ? 3 : 5;
     start((struct cluster_options){.n_nodes = n_nodes});
     struct node *leader = leader_of(0);
@@ -167,7 +168,7 @@ SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 24) {
             conn_send(conn, "INCR a");
         }
         if (second == 25) {
-            faults[fault](leader);
+            leader_faults[fault](leader);
         }
         run_for_ms(1000);
         EXPECT(group_term(group_of(cluster_node(fast), 0)) == term);
@@ -179,12 +180,45 @@ SCENARIO_SEEDS(a_leader_yields_only_if_a_quorum_can_vote_in_time, 24) {
     EXPECT(cluster_leader(0) != 0 && (fault == 0 || cluster_leader(0) != leader->id));
 }
 
+/* Elections take several attempts with such disks, but do succeed. */
+SCENARIO_SEEDS(a_leader_yields_if_all_disks_are_only_somewhat_slow, 3) {
+    start((struct cluster_options){.n_nodes = 3, .n_shards = 1});
+    struct node *leader = leader_of(0);
+    struct conn *conn = conn_open(leader->id);
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 300);
+    }
+    conn_send(conn, "INCR a");
+    run_for_ms(2000);
+    leader_faults[scenario_seed()](leader);
+    conn_send(conn, "INCR a");
+    run_for_ms(20000);
+    EXPECT(cluster_leader(0) != leader->id && cluster_leader(0) != 0);
+}
+
+/* No client writes afterwards, so no new entry shows that the disks are quick again. */
+SCENARIO_SEEDS(one_slow_write_does_not_keep_an_unfit_leader, 2) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 800);
+    }
+    conn_send(conn_open(leader->id), "INCR a");
+    run_for_ms(400);
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 0);
+    }
+    leader_faults[1 + scenario_seed()](leader);
+    run_for_ms(6000);
+    EXPECT(cluster_leader(0) != leader->id && cluster_leader(0) != 0);
+}
+
 SCENARIO(a_leader_that_serves_nothing_yields_despite_a_slow_voter) {
     start((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *slow = other_node(leader->id, 0);
     struct conn *conn = conn_open(slow->id);
-    set_sync_ms(slow, 300);
+    set_sync_ms(slow, 450);
     hang_disk(leader);
     hold_jobs(leader, true);
     for (unsigned second = 0; second < 15; second++) {
