@@ -56,6 +56,7 @@ static void capture_node(struct observer *observer, uint64_t id) {
                                .is_reader = registry_is_reader(observer->registry, id),
                                .is_unrecognized = known != peer->handshake.incarnation,
                                .declines_shards = declines_shards(observer, id),
+                               .votes_slowly = fitness_votes_slowly(observer->fitness, id),
                                .handshake = peer->handshake,
                                .heard_ms = peer->heard_ms,
                                .is_refused =

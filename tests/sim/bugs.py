@@ -825,6 +825,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/a_leader_yields_only_if_a_quorum", "node/cluster/fitness/succession.c",
         "&& !has_stopped_serving(candidates)) {",
         "&& !has_stopped_serving(candidates) && false) {"),
+    "balancing-ignores-slow-voters": (
+        "a shard is transferred to a preferred leader that cannot be elected",
+        "scenario/balancing_starts_no_election", "node/cluster/observer.c",
+        ".votes_slowly = fitness_votes_slowly(observer->fitness, id),", ""),
     "slew-follows-one-clock": (
         "cluster time follows a single wall clock that is ahead",
         "scenario/slew_ignores", "node/replica/wall_time.c",

@@ -223,6 +223,10 @@ bool fitness_peer_is_unfit(const struct fitness *fitness, uint64_t node) {
     return assessment_peer_faults(&fitness->assessment, node) != 0;
 }
 
+bool fitness_votes_slowly(const struct fitness *fitness, uint64_t node) {
+    return assessment_votes_slowly(&fitness->assessment, node);
+}
+
 bool fitness_peer_declines_shards(const struct fitness *fitness, uint64_t node,
                                   bool waives_probation) {
     return !assessment_peer_may_lead(&fitness->assessment, node, waives_probation);

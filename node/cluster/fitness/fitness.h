@@ -24,6 +24,8 @@ void fitness_fill_status(const struct fitness *fitness, struct status *status);
 
 /* Whether the peer has reported a fault. */
 bool fitness_peer_is_unfit(const struct fitness *fitness, uint64_t node);
+/* See assessment_votes_slowly(). */
+bool fitness_votes_slowly(const struct fitness *fitness, uint64_t node);
 /* Whether the peer must not be given a shard merely to balance the load. */
 bool fitness_peer_declines_shards(const struct fitness *fitness, uint64_t node,
                                   bool waives_probation);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "node/cluster/view/marks.h"
+#include "raft/core/quorum.h"
 
 enum {
     COLLECT_ANNOUNCEMENTS_MS =
@@ -173,22 +174,35 @@ uint64_t placement_preferred_leader(const struct cluster_view *view, unsigned sh
     return n > 0 ? ids[shard % n] : 0;
 }
 
+/* A transfer deposes the leader even if the election then fails. */
+static bool can_be_elected(const struct cluster_view *view, unsigned shard, uint64_t id) {
+    unsigned n_voters = 0, n_quick = 0;
+    VIEW_EACH_MEMBER(member, view, shard) {
+        const struct view_node *node = view_node(view, member->id);
+        n_voters += member->is_voter;
+        n_quick += member->is_voter && node->is_connected && !node->votes_slowly;
+    }
+    return !view_node(view, id)->votes_slowly && quorum_is_reached(n_quick, n_voters);
+}
+
 static bool may_transfer(const struct cluster_view *view, const struct placement_move *move) {
     const struct view_shard *shard = &view->shards[move->shard];
     const struct view_member *to = view_member(view, move->shard, move->to);
     uint64_t delay_ms = view->now_ms < view->change.balance_until_ms ? 0 : BALANCE_AFTER_MS;
     return shard->is_leader && view->now_ms >= shard->leading_since_ms + delay_ms &&
            to->id != view->self && to->is_voter && view_node(view, to->id)->is_connected &&
-           to->is_caught_up && to->may_lead;
+           to->is_caught_up && to->may_lead && can_be_elected(view, move->shard, to->id);
 }
 
 /* All other nodes may be transferring to the same node, so this one transfers only its share. */
 static unsigned transfers_by_map(const struct cluster_view *view, struct placement_move *moves) {
     struct placement *map = mem_dup(view->map, sizeof *map);
     unsigned n = 0;
-    /* A node on probation leads the fewest shards, and would otherwise be chosen every time. */
+    /* A slow node or one on probation leads the fewest shards, and would otherwise be chosen every
+     * time. */
     for (unsigned i = 0; i < map->n_nodes; i++) {
-        if (view_node(view, map->nodes[i].id)->declines_shards) {
+        const struct view_node *node = view_node(view, map->nodes[i].id);
+        if (node->declines_shards || (node->votes_slowly && node->id != view->self)) {
             map->nodes[i].votes = (struct shard_set){0};
         }
     }

@@ -58,6 +58,7 @@ struct view_node {
     bool is_refused;                /* it keeps connecting, and this node keeps refusing it */
     bool is_unrecognized;           /* this node remembers a different data directory for it */
     bool declines_shards;           /* see fitness_peer_declines_shards() */
+    bool votes_slowly;              /* see fitness_votes_slowly() */
     bool has_unarchived;            /* see unarchived_delays_removal(); set at the root's leader */
     struct peer_identity handshake; /* the latest accepted one, or zero */
     uint64_t heard_ms; /* the time of its latest report, or else the start of this process */

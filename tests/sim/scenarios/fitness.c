@@ -213,6 +213,39 @@ SCENARIO_SEEDS(one_slow_write_does_not_keep_an_unfit_leader, 2) {
     EXPECT(cluster_leader(0) != leader->id && cluster_leader(0) != 0);
 }
 
+/* Node 1 has paused, and would get shards back. The seeds combine each layout with slow disks in
+ * that node, in all others, and everywhere. Only one shard is written, so the others have no lag.
+ */
+SCENARIO_SEEDS(balancing_starts_no_election_that_slow_disks_would_defeat, 9) {
+    static const struct cluster_options layouts[] = {
+        {.n_nodes = 3, .n_shards = 4, .rebalance = true},
+        {.n_nodes = 5, .n_shards = 6, .rebalance = true},
+        {.n_nodes = 3, .n_shards = 6, .replicas = 3, .rebalance = true}};
+    unsigned slow = scenario_seed() / 3 % 3;
+    bootstrap_cluster(layouts[scenario_seed() % 3]);
+    settle_levels();
+    run_for_ms(30000);
+    process_pause(cluster_node(1)->process, 2 * SIM_S);
+    run_for_ms(3000);
+    EXPECT(count_led(cluster_node(1)) == 0);
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), slow == 0 || (slow == 1) == (id == 1) ? 900 : 0);
+    }
+    struct conn *conn = conn_open(2);
+    for (unsigned i = 0; i < 10; i++) {
+        conn_send(conn, "INCR a");
+        run_for_ms(3000);
+        for (unsigned shard = 0; shard < cluster_shards(); shard++) {
+            EXPECT(cluster_leader(shard) > 1);
+        }
+    }
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 0);
+    }
+    write_for_ms(2, 15000);
+    EXPECT(count_led(cluster_node(1)) > 0);
+}
+
 SCENARIO(a_leader_that_serves_nothing_yields_despite_a_slow_voter) {
     start((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
