@@ -164,6 +164,10 @@ static bool is_unstable(const struct assessment *assessment) {
     return n_better > 0 && 2 * n_better >= n_peers;
 }
 
+uint64_t assessment_stall_ms(const struct assessment *assessment) {
+    return assessment->now_ms < assessment->stall_until_ms ? assessment->stall_ms : 0;
+}
+
 uint64_t assessment_unstable_ms(const struct assessment *assessment) {
     return (assessment->faults & FITNESS_UNSTABLE) != 0
                ? assessment->last_fault_ms + FITNESS_UNSTABLE_MS - assessment->now_ms
@@ -225,6 +229,12 @@ void assessment_update(struct assessment *assessment, const struct assessment_in
         is_missing_links(assessment) ? assessment->missing_links_ms + input->elapsed_ms : 0;
     unsigned faults =
         lasting_problems(assessment, input, FITNESS_FAULT_UNITS, assessment->log_allowance_ms);
+    if ((faults & FITNESS_DISK_STALLED) != 0) {
+        assessment->stall_ms = assessment->log_wait_ms;
+        assessment->stall_until_ms = input->now_ms + FITNESS_MEMORY_MS;
+    } else if (!assessment_votes_slowly(assessment, assessment->self)) {
+        assessment->stall_until_ms = 0;
+    }
     /* A disk that hovers around its limit is a matter of capacity, and not of stability. */
     unsigned outages = faults & ~(unsigned)FITNESS_DISK_LOW;
     if ((outages & ~assessment->faults) != 0 || has_missed_most_peers(assessment)) {

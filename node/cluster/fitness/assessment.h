@@ -59,6 +59,8 @@ struct assessment {
     uint64_t log_allowance_ms;   /* the part of that time which the size of the batch explains */
     uint64_t longest_wait_ms[2]; /* in this period of FITNESS_MEMORY_MS, and in the previous one */
     uint64_t slow_log_until_ms;  /* 0 after a quick write */
+    uint64_t stall_ms;           /* log_wait_ms when FITNESS_DISK_STALLED last held */
+    uint64_t stall_until_ms;     /* That stall is reported until then, or until a quick write. */
     uint64_t missing_links_ms;
     unsigned relapses;
     uint64_t relapsed_ms[FITNESS_RECENT_RELAPSES_MAX]; /* newest first; 0 for none */
@@ -86,6 +88,9 @@ void assessment_update(struct assessment *assessment, const struct assessment_in
 void assessment_note_relapse(struct assessment *assessment);
 /* Makes the probation last at least until the given time. */
 void assessment_extend_probation(struct assessment *assessment, uint64_t until_ms);
+/* Returns the length of the disk's current stall, or of a recent one if the disk is still slow. A
+ * disk that stalls in every write has the fault only near the end of each. */
+uint64_t assessment_stall_ms(const struct assessment *assessment);
 /* Returns how much longer FITNESS_UNSTABLE lasts without another relapse. */
 uint64_t assessment_unstable_ms(const struct assessment *assessment);
 

@@ -212,8 +212,7 @@ void fitness_tick(struct fitness *fitness, uint64_t now_ms, bool has_diverged) {
 void fitness_fill_status(const struct fitness *fitness, struct status *status) {
     const struct assessment *assessment = &fitness->assessment;
     uint64_t until_ms = assessment->probation_until_ms;
-    status->disk_stall_ms =
-        (assessment->faults & FITNESS_DISK_STALLED) != 0 ? assessment->log_wait_ms : 0;
+    status->disk_stall_ms = assessment_stall_ms(assessment);
     status->apply_stall_ms = fitness->apply_stall_ms;
     status->unstable_ms = assessment_unstable_ms(assessment);
     status->probation_ms = until_ms > assessment->now_ms ? until_ms - assessment->now_ms : 0;

@@ -246,6 +246,29 @@ SCENARIO_SEEDS(balancing_starts_no_election_that_slow_disks_would_defeat, 9) {
     EXPECT(count_led(cluster_node(1)) > 0);
 }
 
+/* Each sync exceeds the limit only near its end, but writes time out all the time. */
+SCENARIO_SEEDS(a_disk_that_stalls_in_every_write_is_reported_without_gaps, 3) {
+    start((struct cluster_options){.n_nodes = 3});
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 2000 + 1500 * scenario_seed());
+    }
+    struct conn *conn = conn_open(1);
+    for (unsigned i = 0; i < 40; i++) {
+        conn_send(conn, "INCR a");
+        run_for_ms(500);
+        EACH_NODE(id) {
+            EXPECT(i < 8 || reports(cluster_node(id), "disk_stall_seconds"));
+        }
+    }
+    EACH_NODE(id) {
+        set_sync_ms(cluster_node(id), 0);
+    }
+    run_for_ms(8000);
+    EACH_NODE(id) {
+        EXPECT(!reports(cluster_node(id), "disk_stall_seconds"));
+    }
+}
+
 SCENARIO(a_leader_that_serves_nothing_yields_despite_a_slow_voter) {
     start((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
