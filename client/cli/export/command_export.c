@@ -21,7 +21,7 @@
 struct target {
     int file;
     char *path;      /* NULL: standard output */
-    char *temporary; /* in the same directory as `path` */
+    char *temporary; /* in the same directory as `path`; NULL for a pipe or a device */
 };
 
 struct export_job {
@@ -43,28 +43,36 @@ static int open_target(const struct cli *cli, struct target *target, const char 
     }
     size_t size = strlen(path) + 32;
     target->path = mem_strdup(path);
-    target->temporary = mem_alloc(size);
-    snprintf(target->temporary, size, "%s.%ld.partial", path, (long)getpid());
-    target->file = open(target->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    struct stat existing;
+    if (stat(path, &existing) == 0 && (S_ISFIFO(existing.st_mode) || S_ISCHR(existing.st_mode))) {
+        /* A rename would replace the pipe or the device itself. */
+        target->file = open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    } else {
+        target->temporary = mem_alloc(size);
+        snprintf(target->temporary, size, "%s.%ld.partial", path, (long)getpid());
+        target->file = open(target->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    }
     if (target->file < 0) {
-        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", target->temporary,
-                        strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s",
+                        target->temporary != NULL ? target->temporary : path, strerror(errno));
     }
     return EXIT_OK;
 }
 
-/* Returns the default permissions of a new file, which replace the temporary file's 0600. */
-static mode_t default_file_mode(void) {
+/* Returns the permissions that replace the temporary file's 0600. They are the default ones, but
+ * no wider than those of an existing file. */
+static mode_t final_file_mode(const char *path) {
+    struct stat existing;
     mode_t mask = umask(0);
     umask(mask);
-    return 0666 & ~mask;
+    return 0666 & ~mask & (stat(path, &existing) == 0 ? existing.st_mode : 0666);
 }
 
 static int finish_target(struct cli *cli, struct target *target) {
-    if (target->path == NULL) {
+    if (target->temporary == NULL) {
         return EXIT_OK;
     }
-    if (fchmod(target->file, default_file_mode()) != 0 || fs_sync(target->file) != 0 ||
+    if (fchmod(target->file, final_file_mode(target->path)) != 0 || fs_sync(target->file) != 0 ||
         fs_rename(target->temporary, target->path) != 0) {
         return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", target->path,
                         strerror(errno));

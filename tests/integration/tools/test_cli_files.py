@@ -43,6 +43,21 @@ class FilesTest(CliTest):
                 self.assertTrue(3000000 < client.call("PTTL", "soon") <= 3600000)
 
     @quick
+    def test_export_respects_an_existing_target(self):
+        self.use(self.start_cluster(1))
+        self.run_cli("set", "k", "1")
+        private, pipe = self.path("private.json"), self.path("pipe.json")
+        os.close(os.open(private, os.O_CREAT, 0o600))
+        self.run_cli("export", private)
+        self.assertEqual(os.stat(private).st_mode & 0o777, 0o600)
+        os.mkfifo(pipe)
+        reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
+        self.addCleanup(os.close, reader)
+        self.run_cli("export", pipe)
+        with open(private, "rb") as file:
+            self.assertEqual(os.read(reader, 4096), file.read())
+
+    @quick
     @asan
     def test_object_form(self):
         cluster = self.start_cluster()
