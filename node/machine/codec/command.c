@@ -720,9 +720,10 @@ void command_batch_set_share(uint8_t *batch, unsigned share_shift) {
     batch[0] = (uint8_t)((batch[0] & BATCH_VERSION_MASK) | share_shift << BATCH_SHARE_SHIFT);
 }
 
-/* The steps from 1 on are 2, 2.5, 3, 4, 5, 6, 8 MiB and so on, up to 2 GiB. */
+/* The steps from 1 on are 4, 5, 6, 8, 10, 12, 16 and so on times 128 KiB, up to 512 MiB. Above
+ * that, LIMIT_ONCE_SHARD_BYTES is the lower limit. */
 static uint64_t once_bytes_of_step(unsigned step) {
-    return step == 0 ? 0 : (4 + (step - 1) % 3) * (MIB / 2) << (step - 1) / 3;
+    return step == 0 ? 0 : (4 + (step - 1) % 3) * (MIB / 8) << (step - 1) / 3;
 }
 
 void command_batch_set_once_bytes(uint8_t *batch, uint64_t bytes) {

@@ -280,7 +280,7 @@ void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 void command_batch_set_budget(uint8_t *batch, uint64_t bytes);
 /* Needs feature level 7. */
 void command_batch_set_share(uint8_t *batch, unsigned share_shift);
-/* Needs feature level 8. The size is rounded down by up to a quarter, but to at least 2 MiB. */
+/* Needs feature level 8. The size is rounded down by up to a quarter, and to 0.5 to 512 MiB. */
 void command_batch_set_once_bytes(uint8_t *batch, uint64_t bytes);
 /* Returns a copy of a finished batch that also records the wall time. */
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);

@@ -97,9 +97,12 @@ static bool may_use_memory(const struct operation_context *context, struct slice
 }
 
 /* Returns the size that decides whether a payer may open a session, or store a result in an empty
- * one. It omits the results, so that those of idle clients do not lock out the payer's others. */
-static uint64_t footprint_without_results(const struct once_usage *own) {
-    return own->sessions * ONCE_SESSION_FOOTPRINT;
+ * one. The results of idle clients must not lock out the payer's others, so the sessions count only
+ * with what they can hold at the limit: that result, and the one that unblocks them. */
+static uint64_t capped_footprint(const struct once_usage *own) {
+    enum { RESULT_MAX = ONCE_CHUNK_FOOTPRINT + ONCE_RESULT_FOOTPRINT + ONCE_SMALL_MAX };
+    uint64_t cap = own->sessions * (ONCE_SESSION_FOOTPRINT + 2 * RESULT_MAX);
+    return own->footprint < cap ? own->footprint : cap;
 }
 
 /* Sets an error result unless the payer's fair share allows another write. A session from before
@@ -113,8 +116,7 @@ static bool check_fair_share(const struct operation_context *context, struct onc
         struct slice name = once_payer_name(payer);
         /* The client cannot acknowledge the session's other results before it has this one. */
         bool unblocks = sequence == session->low && session->n_chunks > 0;
-        uint64_t own =
-            session->n_chunks > 0 ? payer->use.footprint : footprint_without_results(&payer->use);
+        uint64_t own = session->n_chunks > 0 ? payer->use.footprint : capped_footprint(&payer->use);
         return may_store_result(once, name, &payer->use, result) &&
                (unblocks || may_use_memory(context, name, own, result));
     }
@@ -162,7 +164,7 @@ static struct once_session *add_session(const struct operation_context *context,
     }
     const struct once_usage own = once_payers_usage(&once->payers, payer);
     if (shares && (!may_have_session(once, payer, own.sessions, result) ||
-                   !may_use_memory(context, payer, footprint_without_results(&own), result))) {
+                   !may_use_memory(context, payer, capped_footprint(&own), result))) {
         return NULL;
     }
     struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);

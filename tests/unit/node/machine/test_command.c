@@ -460,8 +460,8 @@ TEST(a_batch_records_the_memory_for_sessions_beside_any_quota) {
     command_batch_begin(&bytes, 9, LIMIT_QUOTA_MAX | (LIMIT_QUOTA_MAX - 1));
     assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
     assert_int_equal(batch.once_bytes, 0);
-    for (uint64_t size = 8 * GIB; size > MIB / 2; size -= size / 16) {
-        uint64_t clamped = size < 2 * MIB ? 2 * MIB : size > 2 * GIB ? 2 * GIB : size;
+    for (uint64_t size = 8 * GIB; size > MIB / 8; size -= size / 16) {
+        uint64_t clamped = size < MIB / 2 ? MIB / 2 : size > GIB / 2 ? GIB / 2 : size;
         command_batch_set_once_bytes(bytes.data, size);
         assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
         assert_in_range(batch.once_bytes, clamped / 4 * 3, clamped);

@@ -1,4 +1,5 @@
 /* What exactly-once sessions may take, of a session, a shard and each project. */
+#include "node/machine/exec/once/once_table.h"
 #include "tests/unit/node/machine/once_fixture.h"
 #include "tests/unit/test.h"
 
@@ -296,6 +297,43 @@ TEST_WITH(a_payer_at_its_limit_can_use_a_bounded_number_of_new_sessions, setup, 
     assert_true(session - first > 1000);
     assert_true(machine_state(f.machine).session_memory_bytes < SHARD_BYTES / 3 * 2);
     assert_int_equal(fill_session("neighbor", session), 0);
+    fixture_recount(&f);
+}
+
+/* Opens sessions, and tries to store the largest results that stay in memory under each of the
+ * sequence numbers, until a session is refused or takes none. */
+static void fill_with(const char *project, const uint64_t *sequences, unsigned *session) {
+    enum { SESSIONS = 16 };
+    static const uint8_t value[ONCE_SMALL_MAX - 16];
+    const struct slice args[] = {slice_of("k"), slice_make(value, sizeof value)};
+    const struct command swap = {
+        .kind = COMMAND_SET, .flags = COMMAND_FLAG_GET, .project = slice_of(project)};
+    size_t last;
+    do {
+        begin();
+        for (unsigned i = 0; i < SESSIONS; i++, ++*session) {
+            add_open_by(project, COMMAND_TOKEN_OPEN, *session, LIMIT_ONCE_TTL_MAX_MS);
+            for (last = 0; sequences[last] != 0; last++) {
+                add_once(&f.batch, *session, sequences[last], 0, &swap, args, 2);
+            }
+        }
+        apply_on_small_node();
+    } while (f.results[f.n_results - (last > 0 ? last : 1)].kind != RESULT_ERROR);
+}
+
+/* Some writes are admitted at the limit, so that no client is stuck. Payers that arrive one after
+ * another and use all of these exceptions must not multiply the shard's memory. */
+TEST_WITH(no_way_of_filling_a_shard_takes_much_more_than_its_limit, setup, teardown) {
+    static const uint64_t ways[][9] = {{2, 3, 4, 5, 6, 7, 8, 9}, {200, 1}, {1}, {0}};
+    unsigned session = 0;
+    raise_to(MACHINE_LEVEL_8);
+    for (char project[] = "a"; project[0] <= 'z'; project[0]++) {
+        for (size_t i = 0; i < sizeof ways / sizeof ways[0]; i++) {
+            fill_with(project, ways[i], &session);
+        }
+    }
+    assert_in_range(machine_state(f.machine).session_memory_bytes, SHARD_BYTES / 2,
+                    SHARD_BYTES / 2 * 3);
     fixture_recount(&f);
 }
 

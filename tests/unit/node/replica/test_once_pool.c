@@ -1,6 +1,7 @@
 /* The division of a node's memory for idempotency sessions among its shards. */
 #include "base/limits.h"
 #include "base/prng.h"
+#include "node/machine/codec/command.h"
 #include "node/replica/once_pool.h"
 #include "tests/unit/test.h"
 
@@ -14,6 +15,17 @@ static uint64_t limit_of(const uint64_t *used, unsigned n_shards, unsigned shard
         once_pool_add_replica(&pool, used[i]);
     }
     return once_pool_limit(&pool, used[shard]);
+}
+
+/* Returns the limit as the state machine reads it from an entry. */
+static uint64_t logged(uint64_t limit) {
+    struct buffer bytes = {0};
+    struct command_batch batch;
+    command_batch_begin(&bytes, 0, 0);
+    command_batch_set_once_bytes(bytes.data, limit);
+    assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, NULL), ERROR_NONE);
+    buffer_free(&bytes);
+    return batch.once_bytes;
 }
 
 TEST(a_shard_beside_idle_ones_gets_half_of_the_memory) {
@@ -33,6 +45,7 @@ TEST(shards_that_fill_their_limits_in_any_order_fit_together) {
             unsigned shard = (unsigned)prng_below(&prng, n);
             uint64_t limit = limit_of(used, n, shard);
             assert_true(limit >= POOL_BYTES / 2 / n && limit >= used[shard]);
+            limit = logged(limit);
             total -= used[shard];
             used[shard] = prng_below(&prng, 2) == 0 ? limit : prng_below(&prng, limit);
             total += used[shard];
