@@ -101,7 +101,8 @@ async function connect(given) {
   if ([options.nodes].flat().some((node) => typeof node === 'string' && /^https?:\/\//i.test(node))) {
     return require('./fetch.js').connect(options);
   }
-  const batch = Object.assign(new Batch(), { timeout: options.timeout ?? DEFAULT_TIMEOUT });
+  const { maxRequests, maxBytes } = options;
+  const batch = Object.assign(new Batch(), { timeout: options.timeout ?? DEFAULT_TIMEOUT, maxRequests, maxBytes });
   batch.keepsOrder = options.exactlyOnce === undefined || options.exactlyOnce ? undefined : false;
   batch.open(seedsOf(options), settingsOf(options));
   return whenAnswered(new Store(batch), options);

@@ -64,6 +64,8 @@ class FetchLink extends CommandLink {
     this.#nodes = new Nodes(urls, settings.fetch, (type, node, reason) => this.tell(type, [0, 0, '', node, reason]));
     this.#cluster = { pipeline: new Pipeline(this.#nodes, { user, secret }, settings) };
     this.timeout = timeout;
+    this.maxRequests = settings.maxRequests;
+    this.maxBytes = settings.maxBytes;
   }
 
   /**

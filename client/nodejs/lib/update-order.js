@@ -189,7 +189,9 @@ class UpdateOrder {
     const place = new Place(idsOf(footprint), predecessors.size, size);
     place.position = ++this.#lastPosition;
     if (predecessors.size > 0) {
-      if (this.#waiting >= WAITING_MAX || this.#waitingSize + size > WAITING_SIZE_MAX) {
+      // A store with raised limits would accept these calls if they did not have to wait.
+      const { maxRequests = 0, maxBytes = 0 } = /** @type {{ maxRequests?: number, maxBytes?: number }} */ (this.#link);
+      if (this.#waiting >= Math.max(WAITING_MAX, maxRequests) || this.#waitingSize + size > Math.max(WAITING_SIZE_MAX, maxBytes)) {
         throw errorFor('BUSY', 'too many calls are waiting for an update() or another call that is still running; await it first');
       }
       if (this.#waiting++ === 0) {

@@ -27,6 +27,22 @@ async function handlesOf(context, name) {
   return handles.map((kv, i) => ({ kv, key: `key${i}` }));
 }
 
+test('the raised limits of a store also apply to the calls that wait for an update', async () => {
+  const large = 'x'.repeat(1 << 20);
+  for (const transport of [{}, { nodes: urls() }]) {
+    for (const { length, value, ...limit } of [{ length: 100001, value: 1, maxRequests: 200000 }, { length: 257, value: large, maxBytes: 1 << 30 }]) {
+      const store = await open({ ...PLATFORM, ...transport, ...limit });
+      const kv = store.project(projectName(), { create: true });
+      const controller = new AbortController();
+      const options = { signal: controller.signal };
+      const calls = [kv.update('key', () => 1, undefined, options), ...times(length, () => kv.set('key', value, undefined, options))];
+      controller.abort('aborted');
+      assert.deepEqual(new Set(await Promise.all(calls.map((call) => call.catch((error) => error.code ?? error)))), new Set(['aborted']));
+      await store.close();
+    }
+  }
+});
+
 // Each kind of call takes its own path through the server.
 const COUNTS = [
   (kv, key) => kv.incr(key),
