@@ -111,19 +111,48 @@ test('the example worker replaces a process that exits and frees its lock', asyn
   assert.deepEqual(await (await fetch(url)).json(), []);
 });
 
-test('the example worker lets a process finish its unawaited calls', async (context) => {
-  const functions = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-guest-'));
-  context.after(() => fs.rmSync(functions, { recursive: true }));
-  fs.writeFileSync(path.join(functions, 'late.js'), `module.exports = (req, res) => {
-    kv.update('late', () => new Promise((resolve) => setTimeout(resolve, 200, 1)));
-    res.json(null);
-  };`);
-  const connection = { nodes: seeds(), timeout: 60000 };
-  const host = new worker.Host({ connection, functions, isolation: 'process', launcher, timeout: 120000, blocked: 120000, log() {} });
-  const name = projectName();
-  await fetch(`http://127.0.0.1:${await host.listen(0)}/${name}/late`).then((response) => response.text()).finally(() => host.close());
-  assert.equal(await store.project(name).get('late'), 1);
-});
+// The calls of `late` outlast its response.
+const LATE = `module.exports = (req, res) => {
+  const pause = () => new Promise((resolve) => setTimeout(resolve, 300));
+  for (let i = 0; i < 10; i++) kv.update('count', (count) => count + 1);
+  kv.atomic().sum('count', 100).commit();
+  kv.update('slow', () => pause().then(() => 1));
+  kv.getOrSet('loaded', () => pause().then(() => 2));
+  kv.setStream('streamed', (async function* () { await pause(); yield '3'; })());
+  res.json(null);
+};`;
+
+// Each entry makes the host stop the worker of a project, and the host is closed afterward.
+const STOPS = {
+  'the host closes': async () => {},
+  'another project needs its place': (call) => call(`${projectName()}/empty`),
+  'a function is edited': (call, name, functions) => {
+    fs.appendFileSync(path.join(functions, 'late.js'), '\n');
+    return call(`${name}/empty`);
+  },
+};
+
+for (const isolation of ['thread', 'process']) {
+  for (const [reason, stop] of Object.entries(STOPS)) {
+    test(`a ${isolation} of the example worker finishes its unawaited calls when ${reason}`, async (context) => {
+      const functions = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-guest-')));
+      context.after(() => fs.rmSync(functions, { recursive: true }));
+      fs.writeFileSync(path.join(functions, 'late.js'), LATE);
+      fs.writeFileSync(path.join(functions, 'empty.js'), 'module.exports = (req, res) => res.json(null);');
+      const name = projectName();
+      await store.project(name).set('count', 0);
+      const lines = [];
+      const host = new worker.Host({
+        connection: { nodes: seeds(), timeout: 60000 }, functions, isolation, launcher: isolation === 'process' ? launcher : [],
+        threads: 1, timeout: 120000, blocked: 120000, log: (line) => lines.push(line),
+      });
+      const origin = `http://127.0.0.1:${await host.listen(0)}`;
+      const call = async (target) => assert.equal(await (await fetch(`${origin}/${target}`)).text(), 'null');
+      await call(`${name}/late`).then(() => stop(call, name, functions)).finally(() => host.close());
+      assert.deepEqual([await store.project(name).getMany(['count', 'slow', 'loaded', 'streamed']), lines], [[110, 1, 2, 3], []]);
+    });
+  }
+}
 
 test('the conformance suite passes in a guest', async (context) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-guest-'));

@@ -62,6 +62,8 @@ async function readBody(request) {
 class Host {
   /** @type {Map<string, Project>} */
   #projects = new Map();
+  /** @type {Set<Promise<unknown>>} */
+  #closing = new Set(); // the idle projects that are finishing their unawaited calls
   #options;
   #sweep;
   /** @type {Promise<import('invoke-kv').Store> | undefined} */
@@ -121,7 +123,8 @@ class Host {
     for (const [name, project] of this.#projects) {
       if (project.isIdle && Date.now() - project.usedAt >= idle) {
         this.#projects.delete(name);
-        project.close();
+        const closed = project.close().finally(() => this.#closing.delete(closed));
+        this.#closing.add(closed);
       }
     }
   }
@@ -188,7 +191,7 @@ class Host {
     clearInterval(this.#sweep);
     setTimeout(() => this.server.closeAllConnections(), patience).unref();
     await new Promise((resolve) => this.server.close(resolve));
-    await Promise.all([...this.#projects.values()].map((project) => project.close()));
+    await Promise.all([...this.#closing, ...[...this.#projects.values()].map((project) => project.close())]);
     await (await this.#store?.catch(() => undefined))?.close();
   }
 }

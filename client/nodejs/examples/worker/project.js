@@ -232,16 +232,14 @@ class Project {
   }
 
   /**
-   * A process first gets some time to finish the calls of `kv` that its functions did not await.
+   * The worker first gets some time to finish the calls of `kv` that its functions did not await.
    * @param {Worker} worker
    */
   async #stop(worker) {
-    if (worker instanceof Sandbox) {
-      const timer = setTimeout(() => worker.terminate(), DRAIN_MS);
-      worker.postMessage({ type: 'end' });
-      await new Promise((resolve) => worker.once('exit', resolve));
-      clearTimeout(timer);
-    }
+    const timer = setTimeout(() => worker.terminate(), DRAIN_MS);
+    worker.postMessage({ type: 'end' });
+    await new Promise((resolve) => worker.once('exit', resolve));
+    clearTimeout(timer);
     await worker.terminate();
   }
 

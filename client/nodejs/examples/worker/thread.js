@@ -3,6 +3,7 @@
 'use strict';
 
 const { AsyncLocalStorage } = require('node:async_hooks');
+const { once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
 const path = require('node:path');
@@ -13,6 +14,7 @@ const { connectGuest } = require('invoke-kv/guest');
 
 // Files change their time stamps that often at least.
 const STAMP_MS = 20;
+const DRAIN_MS = 5000;
 
 /** @type {{ folder: string, project: string, connection: import('invoke-kv').ConnectOptions,
  *           options: import('invoke-kv').ProjectOptions }} */
@@ -59,6 +61,13 @@ function withOwners(kv) {
   });
 }
 
+// A store has no drain(), but its calls keep the thread's event loop running until they have ended. A function's timers
+// and sockets do so too, hence the limit.
+function untilLoopIsEmpty() {
+  parentPort?.unref();
+  return Promise.race([once(process, 'beforeExit'), sleep(DRAIN_MS, undefined, { ref: false })]);
+}
+
 // A process gets its kv from the host. A thread connects to the cluster itself.
 async function connect() {
   if (parentPort === null) {
@@ -66,7 +75,7 @@ async function connect() {
     return { kv, close: () => kv.drain().then(kv.close) };
   }
   const opened = await require('invoke-kv').connect(connection);
-  return { kv: opened.project(project, options), close: () => opened.close() };
+  return { kv: opened.project(project, options), close: () => untilLoopIsEmpty().then(() => opened.close()) };
 }
 
 /** @type {ReturnType<typeof connect> | undefined} */
