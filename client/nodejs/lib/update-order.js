@@ -53,6 +53,8 @@ const ordersOfLinks = new WeakMap();
 class Place {
   /** @type {Place[]} */
   followers = [];
+  /** @type {Place[]} */
+  ahead = []; // its predecessors, until it starts or #releaseAhead() has visited it
   start = () => {};
   position = 0;
   /** @type {string | undefined} */
@@ -198,6 +200,7 @@ class UpdateOrder {
         ordersOfLinks.set(this.#link, (ordersOfLinks.get(this.#link) ?? new Set()).add(this));
       }
       this.#waitingSize += size;
+      place.ahead = [...predecessors];
       predecessors.forEach((other) => other.followers.push(place));
       for (const key of this.#wideWaiting > 0 ? this.#pending : select(this.#keys, footprint)) {
         if (this.#pending.delete(key)) {
@@ -238,6 +241,7 @@ class UpdateOrder {
           }
           this.#wideWaiting -= Number(follower.isWide);
           this.#waitingSize -= follower.size;
+          follower.ahead.length = 0;
           follower.read = follower.isHolding && follower.position <= (place.read?.lastPosition ?? 0) ? place.read : undefined;
           follower.start();
           if (!follower.isHolding) {
@@ -252,14 +256,31 @@ class UpdateOrder {
   }
 
   /**
+   * Releases the updates that a call waits for, directly or through other calls. All other updates keep their places.
+   * @param {Place} waiting
+   */
+  #releaseAhead(waiting) {
+    const places = waiting.ahead.splice(0);
+    for (const place of places) {
+      place.ahead.splice(0).forEach((other) => places.push(other));
+    }
+    for (const place of places) {
+      const key = this.#keys.get(place.ids[0]);
+      if (key !== undefined) {
+        this.#release(key, [place]);
+      }
+    }
+  }
+
+  /**
    * Returns the timer that keeps a waiting call from timing out behind an update that may have more time, or in a long
    * chain of alternating updates and other calls. Without the order, the updates of such a chain could run concurrently.
    * A chain that has stalled keeps its order, because a release would not help.
-   * @param {Footprint} footprint
+   * @param {Place} place
    * @param {{ timeout: number, signal: AbortSignal | undefined }} limits a timeout of 0 starts after the wait
    * @param {boolean} alternates whether this is an update that waits for another kind of call
    */
-  #limitWait(footprint, { timeout, signal }, alternates) {
+  #limitWait(place, { timeout, signal }, alternates) {
     const hasOwnSignal = signal !== undefined && signal !== this.#sharedSignal;
     const mayEndFirst = hasOwnSignal || (timeout > 0 && now() + timeout + ROUNDING_MS < this.#lastDeadline);
     if (!mayEndFirst && !alternates) {
@@ -268,9 +289,7 @@ class UpdateOrder {
     const endedBefore = this.#endedUpdates;
     return setTimeout(() => {
       if (mayEndFirst || this.#endedUpdates - endedBefore >= LONG_CHAIN_UPDATES) {
-        for (const key of this.#wideWaiting > 0 ? [...this.#keys.values()] : select(this.#keys, footprint)) {
-          this.#release(key, [...key.holders]);
-        }
+        this.#releaseAhead(place);
       }
     }, Math.min(timeout / 2 || Infinity, hasOwnSignal ? SIGNAL_WAIT_MS : Infinity));
   }
@@ -300,7 +319,7 @@ class UpdateOrder {
     const expire = () => fail(this.#reserved ? strictTimeout() : errorFor('TIMEOUT', 'an earlier update() of the same key had not completed by the deadline'));
     const waitMs = timeout || (this.#reserved ? strictWaitMs : 0);
     const timer = waitMs > 0 ? setTimeout(expire, waitMs) : undefined;
-    const limit = this.#limitWait(footprint, { timeout, signal }, false);
+    const limit = this.#limitWait(place, { timeout, signal }, false);
     const forget = signal && onAbort(signal, () => fail(signal.reason));
     place.start = () => {
       if (this.#refusal !== undefined) {
@@ -343,10 +362,9 @@ class UpdateOrder {
    * @returns {UpdatePlace}
    */
   beginUpdate(name, limits) {
-    const footprint = { uses: [{ key: name }] };
     const alternates = (this.#last.get(shortKey(name)) ?? this.#lastClear)?.isHolding === false;
-    const place = this.#add(footprint, name.length);
-    const limit = place.predecessors > 0 ? this.#limitWait(footprint, limits, alternates) : undefined;
+    const place = this.#add({ uses: [{ key: name }] }, name.length);
+    const limit = place.predecessors > 0 ? this.#limitWait(place, limits, alternates) : undefined;
     this.#lastDeadline = Math.max(this.#lastDeadline, now() + limits.timeout);
     this.#sharedSignal = this.#keys.size === 0 || limits.signal === this.#sharedSignal ? limits.signal : undefined;
     const [id] = place.ids;

@@ -137,6 +137,20 @@ for (const [limit, limitsOf] of Object.entries({ timeout: (ms) => ({ timeout: ms
     })));
     await Promise.all([...runs, advance(2000)]);
   });
+
+  test(`the ${limit} of a call releases only the updates that it waits for`, async () => {
+    const runs = LATER_CALLS.flatMap((call) => [undefined, ...Object.values(JOINS)].map(async (join) => {
+      const kv = distantHandle(0);
+      const key = join ? 'b' : 'a';
+      const otherKey = [...Array.from({ length: 20 }, () => kv.update('z', add)), kv.getMany(['y', 'z']), kv.delete('z')];
+      const calls = [...BACKLOGS.burst(kv), join?.(kv), call(kv, key, limitsOf(150))];
+      const later = [kv.update(key, () => -1), kv.set(key, 1000)];
+      await Promise.all([...otherKey, ...calls, ...later]);
+      // The released updates only add to the key.
+      assert.deepEqual([await kv.get('z'), (await kv.get(key)) >= 1000], [null, true], `${call}, ${join}`);
+    }));
+    await Promise.all([...runs, advance(2000)]);
+  });
 }
 
 // Each makes step i of a program whose updates do not conflict, so that it needs only a few round trips without an order.
