@@ -108,16 +108,19 @@ bool http_begin_request(struct exchange *exchange) {
     return true;
 }
 
-bool http_wait_in_queue(struct exchange *exchange, struct semaphore *semaphore) {
-    return semaphore_acquire(semaphore, HTTP_QUEUE_TIMEOUT_MS) ||
-           refuse_busy(exchange,
+static bool refuse_queued(struct exchange *exchange) {
+    return refuse_busy(exchange,
                        "too many concurrent requests: this one was queued for 10 s; try again");
+}
+
+bool http_take_bulk_slot(struct exchange *exchange) {
+    return http_acquire_bulk_slot(exchange) || refuse_queued(exchange);
 }
 
 static bool acquire(struct exchange *exchange, struct semaphore *from, struct semaphore **permit) {
     ASSERT(*permit == NULL);
-    if (!http_wait_in_queue(exchange, from)) {
-        return false;
+    if (!semaphore_acquire(from, HTTP_QUEUE_TIMEOUT_MS)) {
+        return refuse_queued(exchange);
     }
     *permit = from;
     return true;

@@ -26,7 +26,7 @@ static void leave_turns_if_idle(struct http_project_share *share) {
 }
 
 /* A share with waiting requests has no room, so a new request never overtakes them. */
-bool http_take_bulk_slot(struct exchange *exchange) {
+bool http_acquire_bulk_slot(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct http_project_share *share = &http->shares[exchange->connection->share];
     ASSERT(exchange->bulk_share == NULL);
@@ -36,7 +36,7 @@ bool http_take_bulk_slot(struct exchange *exchange) {
         if (list_empty(&share->bulk_turn)) {
             list_push(&http->bulk_turns, &share->bulk_turn);
         }
-        if (!http_wait_in_queue(exchange, &share->bulk_queue)) {
+        if (!semaphore_acquire(&share->bulk_queue, HTTP_QUEUE_TIMEOUT_MS)) {
             leave_turns_if_idle(share);
             return false;
         }

@@ -196,8 +196,8 @@ void http_release_memory(struct http_connection *connection);
 void http_release(struct http_connection *connection);
 /* Admits a request other than a health check or a scrape. */
 bool http_begin_request(struct exchange *exchange);
-/* Waits for a permit, which the caller has to release. */
-bool http_wait_in_queue(struct exchange *exchange, struct semaphore *semaphore);
+/* Waits for a bulk slot, which the request keeps until http_end_request(). */
+bool http_take_bulk_slot(struct exchange *exchange);
 /* Waits for a permit, which the request keeps until http_end_request(). */
 bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore);
 /* Charges the request to the share of a project, whose name is empty if there is none. */
@@ -211,9 +211,8 @@ void http_end_request(struct exchange *exchange);
 
 /* --- bulk_slots.c --- */
 
-/* Waits for a slot, which the request keeps until http_end_request(). Otherwise it writes the
- * refusal and returns false. */
-bool http_take_bulk_slot(struct exchange *exchange);
+/* Waits for a slot. Returns false if the wait times out or is canceled. */
+bool http_acquire_bulk_slot(struct exchange *exchange);
 /* Does nothing if the request has no slot. */
 void http_release_bulk_slot(struct exchange *exchange);
 
