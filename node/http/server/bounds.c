@@ -67,23 +67,31 @@ static void set_reserved_bytes(struct http_connection *connection, uint64_t size
     http_memory_update(connection);
 }
 
+static bool reclaim_memory(struct http *http, uint64_t missing_bytes, uint64_t own_bytes) {
+    if (!http_can_evict(http, missing_bytes, own_bytes)) {
+        return false;
+    }
+    for (uint64_t freed = 0; freed < missing_bytes;) {
+        struct http_connection *victim = http_evict_next(http);
+        freed += victim->held;
+        set_reserved_bytes(victim, 0);
+    }
+    return true;
+}
+
 bool http_reserve_memory(struct http_connection *connection, uint64_t size) {
     struct http *http = connection->http;
     uint64_t own = http->shares[connection->share].held;
     uint64_t unused = http->reserved_bytes_max - http->held;
     bool fits = size <= http->project_reserved_max - own &&
                 (size == 0 || !http_memory_is_frozen(connection, size)) &&
-                (size <= unused || http_evict(http, size - unused, own + size));
+                (size <= unused || reclaim_memory(http, size - unused, own + size));
     set_reserved_bytes(connection, fits ? connection->held + size : 0);
     return fits;
 }
 
-void http_release_memory(struct http_connection *connection) {
-    set_reserved_bytes(connection, 0);
-}
-
 void http_release(struct http_connection *connection) {
-    http_release_memory(connection);
+    set_reserved_bytes(connection, 0);
     set_work(connection, HTTP_WORK_NONE);
     connection->share = 0;
 }

@@ -53,23 +53,20 @@ static uint64_t equal_part(const struct http *http) {
     return http->held / n;
 }
 
-bool http_evict(struct http *http, uint64_t missing_bytes, uint64_t own_bytes) {
+bool http_can_evict(const struct http *http, uint64_t missing_bytes, uint64_t own_bytes) {
     uint64_t part = equal_part(http);
     uint64_t kept_bytes = own_bytes > part ? own_bytes : part;
     uint64_t available = 0;
     for (unsigned i = 0; i < HTTP_PROJECT_BUCKETS; i++) {
         available += reclaimable_bytes(&http->shares[i], kept_bytes);
     }
-    if (available < missing_bytes) {
-        return false;
-    }
-    for (uint64_t freed = 0; freed < missing_bytes;) {
-        struct http_connection *victim = choose_victim(http);
-        freed += victim->held;
-        victim->is_evicted = true;
-        list_remove(&victim->evictable);
-        http_release_memory(victim);
-        fiber_wake(victim->fiber);
-    }
-    return true;
+    return available >= missing_bytes;
+}
+
+struct http_connection *http_evict_next(struct http *http) {
+    struct http_connection *victim = choose_victim(http);
+    victim->is_evicted = true;
+    list_remove(&victim->evictable);
+    fiber_wake(victim->fiber);
+    return victim;
 }

@@ -191,7 +191,6 @@ void http_limits_init(struct http *http, const struct config *config);
  * earlier reservations are released at once, so that requests that grow together do not all fail.
  */
 bool http_reserve_memory(struct http_connection *connection, uint64_t size);
-void http_release_memory(struct http_connection *connection);
 /* Releases the request's memory reservation, and stops counting it as a concurrent request. */
 void http_release(struct http_connection *connection);
 /* Admits a request other than a health check or a scrape. */
@@ -220,9 +219,11 @@ void http_release_bulk_slot(struct exchange *exchange);
 
 /* Like fiber_wait(), for a wait that the client can prolong. It also fails after an eviction. */
 bool http_wait_evictably(struct http_connection *connection, uint64_t until_ms);
-/* Frees `missing_bytes` of the reserved memory, at the expense of projects that hold more than both
- * an equal part and `own_bytes`. Evicts nothing and returns false if they cannot give that much. */
-bool http_evict(struct http *http, uint64_t missing_bytes, uint64_t own_bytes);
+/* Whether evictions can free `missing_bytes` of the reserved memory, at the expense of projects
+ * that hold more than both an equal part and `own_bytes`. */
+bool http_can_evict(const struct http *http, uint64_t missing_bytes, uint64_t own_bytes);
+/* Ends the wait of the next such request, which resumes later. The caller releases its memory. */
+struct http_connection *http_evict_next(struct http *http);
 
 /* --- memory.c --- */
 
