@@ -160,6 +160,16 @@ bool sim_placement_is_optimal(void) {
     return true;
 }
 
+bool sim_placement_keeps(const struct node *node) {
+    const struct placement *map = map_of_root();
+    for (unsigned i = 0; map != NULL && i < map->n_nodes; i++) {
+        if (map->nodes[i].id == node->id) {
+            return map->nodes[i].fate == PLACEMENT_STAYS;
+        }
+    }
+    return false;
+}
+
 bool sim_placement_may_remove(const struct node *node) {
     const struct placement *map = map_of_root();
     return map == NULL || !placement_others_are_drained(map, node->id);

@@ -19,6 +19,8 @@ bool sim_placement_is_applied(void);
 /* Like sim_placement_is_applied(), but also requires the configured `replicas`, the best zone
  * diversity and no pending move. Also true if placement is disabled. */
 bool sim_placement_is_optimal(void);
+/* Whether the map lists the node as neither drained nor leaving. */
+bool sim_placement_keeps(const struct node *node);
 
 /* Starts or cancels a drain, stops a node or zone for longer than `repair_after`, or changes
  * `replicas`. */

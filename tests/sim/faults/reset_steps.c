@@ -64,6 +64,8 @@ static void remove_and_return(void) {
     UNTIL(votes(victim) && sim_placement_is_optimal());
     UNTIL((run_for_ms(50), !resets_elect()));
     order("ADD", other);
+    /* Until then, the placement looks optimal although a move is about to begin. */
+    UNTIL(sim_placement_keeps(other));
 }
 
 static bool hides_split(unsigned from, unsigned to, const struct peer_message *message) {
