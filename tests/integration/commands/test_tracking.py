@@ -97,7 +97,11 @@ class TrackingTest(ClusterTest):
         cluster = self.start_cluster(shards=1)
         for node, verb in itertools.product(cluster.nodes, ("EVAL", "EVAL_RO")):
             cache = Cache(self, node)
-            cache.hold("k", command=(verb, "return redis.call('GET', KEYS[1])", 1))
+            # EVAL is a write. A follower that answers it before it has applied the entry cannot
+            # know whether the key has changed, and invalidates it at once.
+            is_certain = verb == "EVAL_RO" or node is cluster.leader_of()
+            read = cache.hold if is_certain else cache.read
+            read("k", command=(verb, "return redis.call('GET', KEYS[1])", 1))
             cluster[1].call("EVAL", "redis.call('INCR', 'k')", 0)
             cache.wait_empty()
             cache.hold("k")
