@@ -17,6 +17,9 @@ const steps = {
   },
   async renew() {
     const job = await new Queue('jobs', { connection }).getJob('1');
+    if (job === undefined) {
+      throw new Error('the job does not exist');
+    }
     await job.extendLock(TOKEN, Number(count));
   },
   // In a full project, a check for stalled jobs that finds no active job reports QUOTA.
