@@ -23,10 +23,12 @@ struct search {
 
 /* Appends the keys of the project's queues. Returns false if there are too many to examine. */
 static bool list_queues(struct operation *op, struct search *search, struct buffer *keys) {
+    const struct slice prefix = slice_of(QUEUE_PREFIX);
     struct buffer end = {0};
-    key_prefix_end(slice_of(QUEUE_PREFIX), &end);
+    key_prefix_end(prefix, &end);
+    /* The cursor comes from a client, and may name a key before the prefix. */
     struct key_walk walk = key_walk_begin(
-        op, search->from.size > 0 ? search->from : slice_of(QUEUE_PREFIX), buffer_slice(&end));
+        op, slice_compare(search->from, prefix) > 0 ? search->from : prefix, buffer_slice(&end));
     unsigned n = 0;
     while (key_walk_next(&walk) && ++n <= PROJECT_KEYS_MAX) {
         if (walk.type == KEY_QUEUE && walk.key.size <= QUEUE_PREFIX_SIZE + QUEUE_NAME_MAX) {
