@@ -6,6 +6,7 @@
  * default is only half, because the page cache and the operating system need memory too. */
 #include <inttypes.h>
 
+#include "base/threshold.h"
 #include "node/config/config_internal.h"
 #include "node/machine/codec/command.h"
 #include "node/process/queue_limits.h"
@@ -61,7 +62,7 @@ uint64_t config_script_queue_bytes(const struct config *config) {
 }
 
 uint64_t config_large_result_bytes(const struct config *config) {
-    return lower(config_usable_memory(config) / 6, LARGE_RESULTS_BYTES);
+    return lower(config_usable_memory(config) / 6, THRESHOLD(LARGE_RESULTS_BYTES));
 }
 
 /* Idempotency sessions get half of a budget. Only gateways without a replica need large results. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/checked.h"
+#include "base/threshold.h"
 #include "node/machine/codec/admission.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
@@ -155,9 +156,9 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
             command_batch_set_share(batches[i]->data, workers_share_shift(shard->options.workers));
         }
         if (shard->state.level >= MACHINE_LEVEL_8) {
-            command_batch_set_once_bytes(
-                batches[i]->data,
-                once_pool_limit(shard->options.once_pool, shard->state.session_memory_bytes));
+            uint64_t once_bytes =
+                once_pool_limit(shard->options.once_pool, shard->state.session_memory_bytes);
+            command_batch_set_once_bytes(batches[i]->data, THRESHOLD(once_bytes));
         }
     }
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)

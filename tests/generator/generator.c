@@ -7,6 +7,9 @@
 
 enum { REQUESTS_MAX = 4, NESTED_MAX = 6 };
 
+/* A sparse session keeps many results with distant numbers, so that it uses much memory. */
+enum { SPARSE_STRIDE = 128, SPARSE_UNACKNOWLEDGED = 256 };
+
 /* ---- the choice of commands ---- */
 
 /* A row names a command, or a container with all of its subcommands. */
@@ -46,7 +49,8 @@ bool generator_admits(const struct verb *verb, enum request_form form) {
                (form == FORM_IN_ONCE && verb->operation == COMMAND_TRANSACTION);
     }
     if (form == FORM_IN_ONCE) {
-        return verb_may_be_queued(verb) && (verb->flags & VERB_WRITE) != 0;
+        return verb_may_be_queued(verb) &&
+               ((verb->flags & VERB_WRITE) != 0 || verb_is_keyed_read(verb));
     }
     return verb->operation != COMMAND_ATOMIC &&
            (form == FORM_IN_MULTI ? verb_may_be_queued(verb)
@@ -117,13 +121,25 @@ static void end_command(struct generator *generator, const struct verb *verb,
     buffer_put_u8(&generator->text, '\n');
 }
 
+/* ONCE admits a read only with AFTER. The predecessor may have been refused without a result. */
+static void put_once_prefix(struct generator *generator, const struct verb *verb) {
+    uint64_t previous = generator->sequence;
+    uint64_t sequence = generator->sequence += generator->is_sparse ? SPARSE_STRIDE : 1;
+    uint64_t lag = generator->is_sparse ? SPARSE_STRIDE * SPARSE_UNACKNOWLEDGED : REQUESTS_MAX;
+    buffer_printf(&generator->text, "once %s %" PRIu64 " DONE %" PRIu64 " ", generator->session,
+                  sequence, sequence > lag ? sequence - lag : 1);
+    bool is_read = (verb->flags & (VERB_WRITE | VERB_CONTROL)) == 0;
+    if (generator->has_order && (is_read || draw(generator, 3) == 0)) {
+        buffer_printf(&generator->text, "AFTER %" PRIu64 " ",
+                      draw(generator, 4) == 0 ? previous : 0);
+    }
+}
+
 /* See call_script.h for the arguments of a script. */
 static void add_command(struct generator *generator, const struct verb *verb,
                         enum request_form form) {
     if (form == FORM_IN_ONCE) {
-        uint64_t sequence = ++generator->sequence;
-        buffer_printf(&generator->text, "once %s %" PRIu64 " DONE %" PRIu64 " ", generator->session,
-                      sequence, sequence > REQUESTS_MAX ? sequence - REQUESTS_MAX : 1);
+        put_once_prefix(generator, verb);
     }
     arguments_put_command(&generator->arguments, verb, &generator->text);
     unsigned most = (verb->flags & VERB_WRITE) != 0 ? NESTED_MAX : 1;
@@ -202,6 +218,12 @@ void generator_next_pipeline(struct generator *generator, uint64_t now_ms) {
         add_command(generator, verb_named(generator->remedy), FORM_ALONE);
     }
     generator->remedy = NULL;
+    generator->order_query = 0;
+    if (!generator->has_order && draw(generator, 8) == 0) {
+        generator->order_query = generator->n_commands;
+        buffer_put_text(&generator->text, "once ORDERED");
+        end_command(generator, verb_named("once"), FORM_ALONE);
+    }
     if (generator->session[0] == '\0' || draw(generator, 200) == 0) {
         open_or_close_session(generator);
     }
@@ -238,9 +260,12 @@ void generator_note_reply(struct generator *generator, unsigned at, bool is_erro
         for (const struct substitution *row = remedies; row->from != NULL; row++) {
             generator->remedy = slice_has_prefix(text, row->from) ? row->to : generator->remedy;
         }
+    } else if (at > 0 && at == generator->order_query) {
+        generator->has_order = true;
     } else if (text.size > 0 && operation == COMMAND_ONCE) {
         slice_to_text(text, generator->session, sizeof generator->session);
         generator->sequence = 0;
+        generator->is_sparse = draw(generator, 2) == 0;
     } else if (text.size > 0 && operation == COMMAND_QTAKE) {
         slice_to_text(text, generator->arguments.lease_token, ARGUMENT_TEXT_SIZE);
     }

@@ -15,6 +15,9 @@ struct generator {
     struct arguments arguments;
     char session[ARGUMENT_TEXT_SIZE]; /* for ONCE; empty if none is open */
     uint64_t sequence;
+    bool is_sparse;            /* The session skips numbers, and acknowledges its results late. */
+    bool has_order;            /* The cluster has confirmed that it supports AFTER. */
+    unsigned order_query;      /* the position of ONCE ORDERED in the latest pipeline, or 0 */
     const struct verb *focus;  /* Commands of its group are preferred for a while. */
     const struct verb *sequel; /* is likely to be drawn next; may be NULL */
     const char *remedy; /* the command that may end an error of the latest pipeline, or NULL */

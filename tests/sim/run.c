@@ -75,6 +75,7 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
     options.waiters = prng_below(&prng, 4) == 0;
     options.caches = prng_below(&prng, 4) == 0;
     options.generated = prng_below(&prng, 3) == 0;
+    options.ordered = prng_below(&prng, 3) == 0;
     return options;
 }
 

@@ -114,6 +114,9 @@ static const struct {
     /* Configuration keys; see cluster.c. */
     {"catch_up_log", 16384},
     {"max_output", 4096},
+    /* Parts of a node's memory. */
+    {"once_bytes", 524288},
+    {"LARGE_RESULTS_BYTES", 262144},
 };
 
 enum { N_THRESHOLDS = sizeof table / sizeof table[0], CACHE_SLOTS = 1021, DOUBLINGS = 3 };

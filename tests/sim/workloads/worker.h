@@ -70,7 +70,7 @@ void worker_switch_node(struct worker *worker);
 bool worker_is_refusal(const struct reply_value *value);
 _Noreturn void worker_fail(const struct worker *worker, const char *what,
                            const struct reply_value *value);
-extern const struct worker_kind worker_eviction, worker_generated;
+extern const struct worker_kind worker_eviction, worker_generated, worker_orderer;
 
 extern const struct worker_kind worker_pipeliner, worker_bank, worker_bulk, worker_full_queue,
     worker_quota, worker_scan, worker_feed_writer, worker_feed_reader, worker_publisher,

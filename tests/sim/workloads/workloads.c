@@ -280,6 +280,7 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_cache_reader, options.caches ? 3 : 0);
     add(&worker_pipeliner, options.pipelines ? 9 : 0);
     add(&worker_generated, options.generated ? 3 : 0);
+    add(&worker_orderer, options.ordered ? 1 : 0);
 }
 
 const char *workloads_some_project(void) {

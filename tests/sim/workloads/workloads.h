@@ -11,6 +11,7 @@
  *   collections  Long-lived collections of all types match a model; see journal.h.
  *   generated  Random requests of the whole command table keep the state machine's invariants.
  *   pipelines  The writes, scripts and session reads of a connection stay in order.
+ *   ordered  Commands with ONCE and AFTER run once and in order, however they are resent.
  *   waiters  Blocking pops deliver each element to exactly one client. */
 #pragma once
 
@@ -30,6 +31,7 @@ struct workload_options {
     bool caches;
     bool generated;
     bool pipelines;
+    bool ordered;
     uint64_t think_ns;         /* mean pause between operations */
     uint64_t reply_timeout_ns; /* reply timeout, after which a worker tries another node */
 };

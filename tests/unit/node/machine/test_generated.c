@@ -52,7 +52,17 @@ static bool has_stored_result(const struct pending_op *each) {
     return command_is(buffer_slice(&each->write), COMMAND_ONCE) &&
            (command_view(buffer_slice(&each->write)).flags == 0 || result->kind != RESULT_OK) &&
            result->kind != RESULT_SCRIPT_CONFLICT && !result_is_postponed(result) &&
-           (result->kind != RESULT_ERROR || result->integer != 0);
+           (result->kind != RESULT_ERROR ||
+            (result->integer != 0 && result->integer != REFUSAL_OUT_OF_ORDER));
+}
+
+/* A session may keep only the hash of an ordered read's or script's result. */
+static bool has_forgotten_result(const struct pending_op *each) {
+    const struct command once = command_view(buffer_slice(&each->write));
+    enum command_kind kind = command_view(command_unwrap_once(&once)).kind;
+    return each->repeated.kind == RESULT_ERROR && each->repeated.code == ERROR_FORGOTTEN &&
+           command_once_predecessors(&once).size > 0 &&
+           (!command_is_write(kind) || command_is_script_effects(kind));
 }
 
 /* The state machine checks that a replay has no effect. No session ends between the two entries. */
@@ -66,7 +76,8 @@ static void repeat_idempotent_writes(struct pending_op *all, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
         if (has_stored_result(&all[i]) && !result_is_postponed(&all[i].repeated)) {
             assert_true(all[i].repeated.is_replay);
-            assert_true(results_are_equal(&all[i].result, &all[i].repeated));
+            assert_true(results_are_equal(&all[i].result, &all[i].repeated) ||
+                        has_forgotten_result(&all[i]));
         }
         result_free(&all[i].repeated);
     }

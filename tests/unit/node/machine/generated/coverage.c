@@ -17,8 +17,8 @@ static const struct substitution exemptions[] = {
     {0}};
 
 static const enum refusal_id required_refusals[] = {
-    REFUSAL_WORK,  REFUSAL_MEMORY,   REFUSAL_QUOTA,     REFUSAL_POSTPONED,
-    REFUSAL_LARGE, REFUSAL_EVICTING, REFUSAL_READ_ONLY, REFUSAL_SUSPENDED};
+    REFUSAL_WORK,     REFUSAL_MEMORY,    REFUSAL_QUOTA,     REFUSAL_POSTPONED,   REFUSAL_LARGE,
+    REFUSAL_EVICTING, REFUSAL_READ_ONLY, REFUSAL_SUSPENDED, REFUSAL_OUT_OF_ORDER};
 
 static bool has_command[VERB_COUNT][REQUEST_FORMS];
 static bool has_operation[UINT8_MAX + 1];
