@@ -46,6 +46,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/page_sweeps", "node/lsm/compaction/blob_copy.c",
         "        code = account_for_values(&file, &source->values, copy->n_seen, error);\n",
         "        (void)account_for_values(&file, &source->values, copy->n_seen, error);\n"),
+    "after-is-ignored": (
+        "an ordered command runs before its predecessors", "node/machine/exec/once.c",
+        "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",
+        "if (sequence > INT64_MAX && once_find_result(session, sequence) == NULL) {"),
+    "repeated-read-unchecked": (
+        "a repeated ordered read returns a later value", "node/machine/exec/once.c",
+        "        !slice_equal(buffer_slice(&first), buffer_slice(&again))) {",
+        "        again.size == 0) {"),
     "orphaned-page": (
         "a page that a tree no longer uses stays stored", "node/machine/keyspace/companion.c",
         "static void remove_page(void *data, uint64_t number) {\n",
