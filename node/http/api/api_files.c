@@ -140,8 +140,8 @@ struct import {
     struct exchange *exchange;
     struct importer importer;
     struct import_target target;
-    uint64_t n_arguments;  /* in the transaction of a replacement */
-    bool is_out_of_memory; /* an entry did not fit in the budget for request bodies */
+    uint64_t n_arguments; /* in the transaction of a replacement */
+    bool is_busy; /* It was evicted, or an entry did not fit in the budget for request bodies. */
     struct buffer refused; /* the rows that a dry run has refused, as JSON array elements */
     unsigned n_refused;
     struct buffer summary; /* its error reply: a code, a space and the first few refusals */
@@ -158,7 +158,7 @@ static bool reserve_memory(struct import *import) {
 static ssize_t reserve_and_read(struct import *import, void *buffer, size_t size) {
     bool fits = reserve_memory(import);
     ssize_t n = fits ? http_read_body(import->exchange, buffer, size) : -1;
-    import->is_out_of_memory = !fits || import->exchange->connection->is_evicted;
+    import->is_busy = !fits || import->exchange->connection->is_evicted;
     return n;
 }
 
@@ -168,7 +168,7 @@ static ssize_t reserve_and_read(struct import *import, void *buffer, size_t size
 static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct import *import = data;
     ssize_t n = reserve_and_read(import, buffer, size);
-    if (import->is_out_of_memory &&
+    if (import->is_busy && !import->exchange->upload.has_lost_slot &&
         import->importer.origins.memory_bytes > UNRESERVED_TABLE_BYTES) {
         origins_give_up(&import->importer.origins);
         import->exchange->connection->is_evicted = false;
@@ -198,12 +198,13 @@ static bool fail_import(struct import *import, uint64_t line, const char *messag
     if (!import->importer.replaces && !import->importer.is_dry) {
         snprintf(stored, sizeof stored, "%" PRIu64 " keys were imported", import->importer.n_keys);
     }
-    if (import->is_out_of_memory) {
+    if (import->exchange->upload.has_lost_slot) {
+        message = "the file arrived too slowly while other projects were waiting; try again later";
+    } else if (import->is_busy) {
         message = "memory limit for large values reached; try again later";
     }
-    return api_fail(import->exchange, import->is_out_of_memory ? 429 : 400,
-                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line,
-                    message, unchanged, stored);
+    return api_fail(import->exchange, import->is_busy ? 429 : 400, import->is_busy ? "BUSY" : "ERR",
+                    "line %" PRIu64 ": %s; %s%s", line, message, unchanged, stored);
 }
 
 /* Responds with the summary as an error, and leaves the JSON object open for details. */
@@ -264,7 +265,7 @@ static bool report_parse_error(struct import *import, uint64_t line, struct slic
         line = strtoull(text + 5, &message, 10);
         message += strspn(message, ":, ");
     }
-    if (!import->importer.is_dry || import->is_out_of_memory) {
+    if (!import->importer.is_dry || import->is_busy) {
         return fail_import(import, line, message);
     }
     return refuse_row(import, line, "ERR", message) &&

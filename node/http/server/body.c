@@ -50,8 +50,7 @@ static bool receive_raw(struct exchange *exchange, struct buffer *out, uint64_t 
             return true;
         }
         http_socket_read(socket);
-        if (socket->has_ended || socket->is_broken ||
-            !http_wait_evictably(exchange->connection, until_ms)) {
+        if (socket->has_ended || socket->is_broken || !http_await_body(exchange, until_ms)) {
             return false;
         }
     }
@@ -122,6 +121,7 @@ ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size) {
         if (!receive_more(exchange, clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS)) {
             return -1;
         }
+        http_count_body(exchange, received->size);
     }
     size_t left = received->size - exchange->received_at;
     size = size < left ? size : left;

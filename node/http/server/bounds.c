@@ -21,6 +21,7 @@ void http_limits_init(struct http *http, const struct config *config) {
     http->reserved_bytes_max =
         http->project_reserved_max + MEMORY_BUDGET_MIN / 2 + 2 * config->max_value;
     list_init(&http->bulk_turns);
+    list_init(&http->bulk_uploads);
     semaphore_init(&http->scrapes, CONCURRENT_SCRAPES_MAX);
     semaphore_init(&http->searches, 1);
     /* A burst from one caller queues here, before it exceeds its fair share of max_connections. */

@@ -63,10 +63,14 @@ bool http_can_evict(const struct http *http, uint64_t missing_bytes, uint64_t ow
     return available >= missing_bytes;
 }
 
-struct http_connection *http_evict_next(struct http *http) {
-    struct http_connection *victim = choose_victim(http);
+void http_evict(struct http_connection *victim) {
     victim->is_evicted = true;
     list_remove(&victim->evictable);
     fiber_wake(victim->fiber);
+}
+
+struct http_connection *http_evict_next(struct http *http) {
+    struct http_connection *victim = choose_victim(http);
+    http_evict(victim);
     return victim;
 }

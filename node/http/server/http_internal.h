@@ -76,8 +76,9 @@ struct http {
     unsigned n_streams;
     uint64_t held;
     unsigned n_bulk;
-    unsigned n_extra_bulk;       /* those beyond the first of each share */
-    struct list_node bulk_turns; /* of shares */
+    unsigned n_extra_bulk;         /* those beyond the first of each share */
+    struct list_node bulk_turns;   /* of shares */
+    struct list_node bulk_uploads; /* of exchanges that have a slot and wait for their body */
     struct semaphore scrapes;
     struct semaphore searches;
     struct semaphore callers[HTTP_CALLER_BUCKETS];
@@ -120,10 +121,19 @@ struct http_connection {
     uint64_t held;              /* its part of http->held */
     unsigned share;             /* an index into http->shares; 0 while the request has no project */
     struct list_node evictable; /* in its share's list during http_wait_evictably() */
-    bool is_evicted;            /* The request has lost its reservation. */
+    bool is_evicted;            /* The request has lost its reservation or its bulk slot. */
     struct memory_account *account; /* in http->memory */
     uint64_t charged_bytes;
     uint64_t response_bytes; /* the part of it for a response that waits for the client */
+};
+
+/* The progress of the body of a request that has a bulk slot; see bulk_slots.c. */
+struct bulk_upload {
+    struct list_node link;  /* in http->bulk_uploads during a wait */
+    uint64_t wait_start_ms; /* of that wait */
+    uint64_t waited_ms;     /* in earlier waits since the last progress */
+    uint64_t bytes;         /* received since the last progress */
+    bool has_lost_slot;
 };
 
 /* A request and its response. */
@@ -138,6 +148,7 @@ struct exchange {
     struct semaphore *caller_permit;
     struct http_project_share *bulk_share; /* NULL unless the request has a bulk slot */
     struct semaphore *session_permit;
+    struct bulk_upload upload;
 
     const struct api_route *route; /* NULL outside /api/ */
     struct api_value *params;      /* the values of the route's fields */
@@ -214,6 +225,11 @@ void http_end_request(struct exchange *exchange);
 bool http_acquire_bulk_slot(struct exchange *exchange);
 /* Does nothing if the request has no slot. */
 void http_release_bulk_slot(struct exchange *exchange);
+/* Like http_wait_evictably(), for more of the body. A request that makes no progress can also lose
+ * its slot during the wait. It must then end, which upload.has_lost_slot indicates. */
+bool http_await_body(struct exchange *exchange, uint64_t until_ms);
+/* Counts bytes of the body toward the request's progress. */
+void http_count_body(struct exchange *exchange, size_t size);
 
 /* --- eviction.c --- */
 
@@ -222,7 +238,9 @@ bool http_wait_evictably(struct http_connection *connection, uint64_t until_ms);
 /* Whether evictions can free `missing_bytes` of the reserved memory, at the expense of projects
  * that hold more than both an equal part and `own_bytes`. */
 bool http_can_evict(const struct http *http, uint64_t missing_bytes, uint64_t own_bytes);
-/* Ends the wait of the next such request, which resumes later. The caller releases its memory. */
+/* Ends a request's http_wait_evictably(). The request resumes later. */
+void http_evict(struct http_connection *victim);
+/* Evicts the next request that http_can_evict() has counted. The caller releases its memory. */
 struct http_connection *http_evict_next(struct http *http);
 
 /* --- memory.c --- */

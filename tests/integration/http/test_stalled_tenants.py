@@ -4,8 +4,10 @@ import base64
 import itertools
 import select
 import socket
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
-from harness.case import ClusterTest, asan
+from harness.case import ClusterTest, asan, long
 from harness.fixtures.api import Api
 from harness.fixtures.archive import metric
 from harness.wait import wait_for
@@ -43,7 +45,8 @@ class StalledTenantsTest(ClusterTest):
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         client.connect(("127.0.0.1", self.node.http_port))
         head = f"{request} HTTP/1.1\r\nHost: localhost\r\nX-Invoke-KV: 1\r\n{headers}"
-        head += f"Authorization: {login}\r\nContent-Length: {length}\r\n\r\n"
+        head += "" if length is None else f"Content-Length: {length}\r\n"
+        head += f"Authorization: {login}\r\n\r\n"
         client.sendall(head.encode() + sent)
         return client
 
@@ -96,6 +99,59 @@ class StalledTenantsTest(ClusterTest):
         for client in clients:
             client.sendall(FILE[-1:])
         self.assertEqual({client.recv(12) for client in clients}, {b"HTTP/1.1 200"})
+
+    @asan
+    @long
+    def test_imports_that_trickle_in_every_slot(self):
+        def begin_import(project):
+            if project not in self.tokens:
+                token = self.node.call("PROJECT", "CREATE", project, "TOKEN", "READWRITE")
+                self.tokens[project] = token.decode()
+            headers = "Expect: 100-continue\r\nTransfer-Encoding: chunked\r\n"
+            client = self.begin(project, "POST /api/v1/import", None, headers=headers)
+            self.assertEqual(client.recv(25), b"HTTP/1.1 100 Continue\r\n\r\n")
+            return client
+
+        def send(clients, part):
+            for client in clients:
+                client.sendall(b"%x\r\n%s\r\n" % (len(part), part))
+
+        def unanswered(clients):
+            return [client for client in clients if not select.select([client], [], [], 0)[0]]
+
+        def export_while(trickling):
+            def feed():
+                for client in unanswered(clients):
+                    send([client], b" " if client in trickling else b" " * 20_000)
+
+            # The stall must be older than the export's wait, which is as long as the stall limit.
+            for _ in range(3):
+                feed()
+                time.sleep(0.5)
+            with ThreadPoolExecutor() as pool:
+                export = pool.submit(self.api("quiet").raw, "GET", "/api/v1/export")
+                while not wait([export], timeout=0.5).done:
+                    feed()
+                return export.result()[0]
+
+        largest = [begin_import("a") for _ in range(30)]
+        large = [begin_import("b") for _ in range(26)]
+        modest = [begin_import(f"modest{i}") for i in range(8)]
+        clients = largest + large + modest
+        send(clients, FILE[:-1])
+
+        # Neither an import that makes progress nor one within its project's equal part is ended.
+        self.assertEqual(export_while(trickling=modest), 429)
+        self.assertEqual(unanswered(clients), clients)
+
+        stalled = largest[10:20]
+        self.assertEqual(export_while(trickling=modest + large + stalled), 200)
+        self.assert_some_are_answered(stalled, 429)
+        remaining = unanswered(clients)
+        self.assertEqual(len(remaining), len(clients) - 1)
+        send(remaining, FILE[-1:])
+        send(remaining, b"")
+        self.assertEqual({client.recv(12) for client in remaining}, {b"HTTP/1.1 200"})
 
     @asan
     def test_uploads_that_hold_memory(self):
