@@ -1,7 +1,5 @@
 /* Outgoing links: resolves the peer's name, connects, performs the handshake, and sends queued
  * messages in batches. */
-#include <stdio.h>
-
 #include "base/assert.h"
 #include "base/mem.h"
 #include "raft/transport/peers_internal.h"
@@ -9,7 +7,8 @@
 static void on_deadline(uv_timer_t *timer);
 static void send_hello(struct out_link *link);
 
-static void out_link_free_when_idle(struct out_link *link) {
+static void on_handle_closed(uv_handle_t *handle) {
+    struct out_link *link = handle->data;
     ASSERT(link->n_pending > 0);
     if (--link->n_pending > 0) {
         return;
@@ -22,15 +21,11 @@ static void out_link_free_when_idle(struct out_link *link) {
     peers_release(peers);
 }
 
-static void on_handle_closed(uv_handle_t *handle) {
-    out_link_free_when_idle(handle->data);
-}
-
 void out_link_abort(struct out_link *link) {
     ASSERT(link->state != OUT_CLOSED);
-    if (link->state == OUT_RESOLVING) {
-        /* If the lookup has already started, on_resolved() ignores its result. */
-        (void)uv_cancel((uv_req_t *)&link->resolve);
+    if (link->lookup != NULL) {
+        lookup_cancel(link->lookup);
+        link->lookup = NULL;
     }
     link->state = OUT_CLOSED;
     link->peer->out = NULL;
@@ -462,32 +457,25 @@ static const struct sockaddr *choose_address(const struct addrinfo *list, unsign
     return list->ai_addr;
 }
 
-static void on_resolved(uv_getaddrinfo_t *resolve, int status, struct addrinfo *list) {
-    struct out_link *link = resolve->data;
-    if (link->state != OUT_CLOSED && status < 0) {
+static void on_resolved(void *data, int status, const struct addrinfo *list) {
+    struct out_link *link = data;
+    link->lookup = NULL;
+    if (status < 0) {
         dial_failed(link, "cannot resolve the host name", status);
-    } else if (link->state != OUT_CLOSED) {
+    } else {
         connect_to(link, choose_address(list, link->peer->failures));
     }
-    uv_freeaddrinfo(list);
-    out_link_free_when_idle(link);
 }
 
 static void resolve_name(struct out_link *link) {
     const struct peer_address *address = &link->peer->address;
-    char port[8];
-    snprintf(port, sizeof port, "%u", (unsigned)address->port);
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    link->resolve.data = link;
-    int status =
-        uv_getaddrinfo(link->tcp.loop, &link->resolve, on_resolved, address->host, port, &hints);
-    if (status == 0) {
-        link->n_pending++;
+    int status = lookup_start(&link->lookup, link->tcp.loop, address->host, address->port,
+                              on_resolved, link);
+    if (status < 0) {
+        dial_failed(link, "cannot start a thread to resolve the host name", status);
+    } else {
         uv_timer_start(&link->deadline, on_slow_lookup, PEERS_SLOW_LOOKUP_MS, 0);
-        return;
     }
-    link->state = OUT_CONNECTING; /* nothing to cancel */
-    dial_failed(link, "cannot resolve the host name", status);
 }
 
 void out_link_dial(struct peer *peer) {

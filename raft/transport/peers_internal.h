@@ -12,6 +12,7 @@
 #include "base/list.h"
 #include "base/prng.h"
 #include "base/tls_stream.h"
+#include "raft/transport/lookup.h"
 #include "raft/transport/peer_queues.h"
 #include "raft/transport/peers.h"
 #include "raft/transport/wire.h"
@@ -41,12 +42,12 @@ enum out_state { OUT_RESOLVING, OUT_CONNECTING, OUT_HANDSHAKE, OUT_UP, OUT_CLOSE
 struct out_link {
     uv_tcp_t tcp;
     uv_timer_t deadline;
-    uv_getaddrinfo_t resolve;
+    struct lookup *lookup; /* NULL unless the state is OUT_RESOLVING */
     uv_connect_t connect;
     uv_write_t write;
     struct peer *peer;
     enum out_state state;
-    unsigned n_pending; /* handles and name look-ups that libuv still holds */
+    unsigned n_pending; /* handles that libuv still holds */
     uint64_t epoch;
     unsigned revision;    /* of the acceptor */
     bool writing;         /* `write` is in progress */

@@ -169,13 +169,6 @@ static void run_ready(struct loop *loop, struct ready *ready) {
         mem_free(work);
         loop->active_requests--;
         request->after_work_cb(request, 0);
-    } else if (ready->kind == READY_RESOLVED) {
-        struct resolved *resolved = LIST_ENTRY(ready, struct resolved, ready);
-        uv_getaddrinfo_t *request = resolved->request;
-        int status = resolved->status;
-        mem_free(resolved);
-        loop->active_requests--;
-        request->cb(request, status, request->addrinfo);
     } else if (ready->kind == READY_SIGNAL) {
         struct signalled *signalled = LIST_ENTRY(ready, struct signalled, ready);
         void (*run)(void *data) = signalled->run;

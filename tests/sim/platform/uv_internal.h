@@ -9,7 +9,7 @@
 
 enum { POOL_THREADS = 4, ACCEPTS_MAX = 128 };
 
-enum ready_kind { READY_HANDLE, READY_WORK, READY_RESOLVED, READY_SIGNAL };
+enum ready_kind { READY_HANDLE, READY_WORK, READY_SIGNAL };
 
 struct ready {
     struct list_node node; /* in loop->ready, or unlinked */
@@ -20,12 +20,6 @@ struct work {
     struct ready ready;
     struct list_node node; /* in loop->work */
     uv_work_t *request;
-};
-
-struct resolved {
-    struct ready ready;
-    uv_getaddrinfo_t *request;
-    int status;
 };
 
 struct signalled {

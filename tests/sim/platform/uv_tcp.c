@@ -60,7 +60,9 @@ static void fill_address(struct sockaddr *to, int *size, unsigned host, uint16_t
 
 int uv_getaddrinfo(uv_loop_t *uv, uv_getaddrinfo_t *request, uv_getaddrinfo_cb callback,
                    const char *host, const char *service, const struct addrinfo *hints) {
+    (void)uv;
     (void)hints;
+    ASSERT(callback == NULL);
     struct {
         struct addrinfo info;
         struct sockaddr_in address;
@@ -73,19 +75,8 @@ int uv_getaddrinfo(uv_loop_t *uv, uv_getaddrinfo_t *request, uv_getaddrinfo_cb c
         mem_free(answer);
         answer = NULL;
     }
-    request->cb = callback;
     request->addrinfo = answer != NULL ? &answer->info : NULL;
-    if (callback == NULL) {
-        return status;
-    }
-    struct resolved *resolved = mem_zalloc(1, sizeof *resolved);
-    resolved->request = request;
-    resolved->status = status;
-    resolved->ready.kind = READY_RESOLVED;
-    list_init(&resolved->ready.node);
-    uv_own_loop(uv)->active_requests++;
-    uv_make_ready(uv_own_loop(uv), &resolved->ready);
-    return 0;
+    return status;
 }
 
 void uv_freeaddrinfo(struct addrinfo *info) {

@@ -119,8 +119,3 @@ int uv_queue_work(uv_loop_t *uv, uv_work_t *request, uv_work_cb run, uv_after_wo
     }
     return 0;
 }
-
-int uv_cancel(uv_req_t *request) {
-    (void)request;
-    return UV_EBUSY;
-}

@@ -253,10 +253,8 @@ TEST_WITH(close_from_within_a_callback, setup_test, teardown_test) {
 }
 
 TEST_WITH(close_while_dialing, setup_test, teardown_test) {
-    struct setup named = usual;
-    named.host = "localhost";
-    node_open(0, 14, named);
-    node_close(&nodes[0]); /* name look-ups are under way */
+    node_open(0, 14, usual);
+    node_close(&nodes[0]); /* test_peers_lookups.c does the same with host names. */
     RUN_UNTIL(!nodes[0].open);
 }
 
