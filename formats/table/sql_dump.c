@@ -184,10 +184,24 @@ static uint32_t find_bytea_cells(const struct sql_definition *table, const struc
     return cells;
 }
 
+static bool has_column(const struct sql_definition *table, const char *name) {
+    for (size_t i = 0; i < table->columns.count; i++) {
+        if (slice_equal_nocase(row_cell(&table->columns, i), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
 static enum row_status parse_columns(struct parser *parser, const struct sql_definition *table) {
     struct sql_text *text = &parser->text;
     if (!sql_accept_char(text, '(')) {
+        /* The default order would mistake the inherited value for the key. */
+        if (table->inherits && has_column(table, "key") && !has_column(table, "value")) {
+            return sql_fail(text, "the order of the columns is unknown, because the table inherits "
+                                  "some; dump it with pg_dump --column-inserts");
+        }
         if (table->columns.count > 0) {
             row_copy(parser->row, &table->columns);
             *parser->names = SQL_CREATE_TABLE_COLUMNS;
@@ -249,8 +263,8 @@ static void record_columns(struct sql_definition *table, struct sql_text *text) 
 
 /* Once the list is full, each new definition replaces the last one. */
 static void add_definition(struct sql_dump *dump, const struct table_name *name,
-                           struct sql_text *text) {
-    struct sql_definition definition = {.name = full_name(name)};
+                           struct sql_text *text, bool inherits) {
+    struct sql_definition definition = {.name = full_name(name), .inherits = inherits};
     record_columns(&definition, text);
     if (dump->definitions_bytes > DEFINITIONS_BYTES_MAX) {
         definition_free(&dump->definitions[--dump->n_definitions]);
@@ -281,20 +295,50 @@ static bool find_word(struct sql_text *text, const char *word) {
     return true;
 }
 
-/* Whether CREATE TABLE has the requested table or one of its descendants after INHERITS. */
+/* Skips to the first parent in CREATE TABLE. Returns false if the table has none. */
+static bool find_parents(struct sql_text *text) {
+    struct sql_text ahead = *text;
+    if (sql_accept_word(&ahead, "PARTITION") && sql_accept_word(&ahead, "OF")) {
+        *text = ahead;
+        return true;
+    }
+    while (find_word(text, "INHERITS")) { /* A column may have this name. */
+        if (sql_accept_char(text, '(')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether CREATE TABLE has the requested table or one of its descendants as a parent. */
 static bool inherits_from_wanted(const struct sql_dump *dump, struct sql_text text) {
     bool inherits = false;
-    bool has_parent = false;
-    while (!has_parent && find_word(&text, "INHERITS")) { /* A column may have this name. */
-        has_parent = sql_accept_char(&text, '(');
-    }
-    for (; has_parent && !inherits; has_parent = sql_accept_char(&text, ',')) {
+    for (bool has_parent = find_parents(&text); has_parent && !inherits;
+         has_parent = sql_accept_char(&text, ',')) {
         struct table_name parent = {.table = {0}};
         inherits = parse_table(&text, &parent) == ROW_OK &&
                    (is_wanted(dump, &parent) || is_child(dump, &parent));
         name_free(&parent);
     }
     return inherits;
+}
+
+static void add_child(struct sql_dump *dump, const struct table_name *name) {
+    if (!has_too_many_children(dump)) {
+        struct buffer child = full_name(name);
+        key_set_add(&dump->children, buffer_slice(&child));
+        buffer_free(&child);
+    }
+}
+
+/* Reads the rest of ALTER TABLE for the requested table or one of its descendants. */
+static void note_partition(struct sql_dump *dump, struct sql_text text) {
+    struct table_name partition = {.table = {0}};
+    if (sql_accept_word(&text, "ATTACH") && sql_accept_word(&text, "PARTITION") &&
+        parse_table(&text, &partition) == ROW_OK) {
+        add_child(dump, &partition);
+    }
+    name_free(&partition);
 }
 
 enum definition { DEFINES_TABLE, DEFINES_CONSTRAINTS, DEFINES_UNIQUE_INDEX };
@@ -309,16 +353,18 @@ static void note_definition(struct sql_dump *dump, struct sql_text text, enum de
     }
     struct table_name name = {.table = {0}};
     bool has_name = parse_table(&text, &name) == ROW_OK;
+    if (has_name && kind == DEFINES_CONSTRAINTS &&
+        (is_wanted(dump, &name) || is_child(dump, &name))) {
+        note_partition(dump, text);
+    }
     if (has_name && is_wanted(dump, &name)) {
         sql_find_key_parts(text, kind == DEFINES_UNIQUE_INDEX, &dump->key_parts);
         if (kind == DEFINES_TABLE) {
-            add_definition(dump, &name, &text);
+            struct sql_text ahead = text;
+            add_definition(dump, &name, &text, find_parents(&ahead));
         }
-    } else if (has_name && kind == DEFINES_TABLE && !has_too_many_children(dump) &&
-               inherits_from_wanted(dump, text)) {
-        struct buffer child = full_name(&name);
-        key_set_add(&dump->children, buffer_slice(&child));
-        buffer_free(&child);
+    } else if (has_name && kind == DEFINES_TABLE && inherits_from_wanted(dump, text)) {
+        add_child(dump, &name);
     }
     name_free(&name);
 }
@@ -353,9 +399,10 @@ static enum row_status read_create(struct parser *parser) {
 
 /* PostgreSQL's queries include the rows of a table's children, but its dumps do not. */
 static enum row_status refuse_child_rows(struct parser *parser) {
-    return sql_fail(&parser->text,
-                    "these rows belong to a child of the table (INHERITS); export all rows with "
-                    "\\copy (SELECT * FROM TABLE), or dump only the parent with pg_dump --table");
+    return sql_fail(
+        &parser->text,
+        "these rows belong to a partition or a child (INHERITS) of the table; export all rows with "
+        "\\copy (SELECT * FROM TABLE), or dump only the parent with pg_dump --table");
 }
 
 /* Reads the table name of INSERT INTO or COPY, and sets *wanted or *child. For the requested table,

@@ -13,6 +13,7 @@ struct sql_definition {
     struct buffer name; /* with its database and schema */
     struct row columns;
     uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
+    bool inherits;          /* The table has further columns before `columns`. */
 };
 
 /* Starts as {.table = name}, which may be DATABASE.NAME, SCHEMA.NAME or DATABASE.SCHEMA.NAME. */
@@ -29,7 +30,7 @@ struct sql_dump {
     uint32_t bytea_cells;     /* a bit for each column of the current statement that is a bytea */
     struct key_set others;    /* the first skipped tables, for an error message */
     struct key_set key_parts; /* the columns that identify a row; see sql_unique.h */
-    struct key_set children;  /* the full names of the tables that inherit from it */
+    struct key_set children;  /* the full names of its children and partitions */
     /* A dump may define the tables of all schemas before the rows of any. */
     struct sql_definition *definitions;
     size_t n_definitions, definitions_capacity;

@@ -308,10 +308,14 @@ class FileTest(SourceTest):
                   "CREATE TABLE public.child (inherits int)\nINHERITS (public.x, public.keyv);\n"
                   "CREATE TABLE public.grandchild (\n)\nINHERITS (public.child);\n"
                   "CREATE TABLE public.stranger (\n)\nINHERITS (public.x);\n"
+                  "CREATE TABLE public.part PARTITION OF public.keyv DEFAULT;\n"
+                  "ALTER TABLE ONLY public.part ATTACH PARTITION public.attached DEFAULT;\n"
+                  "ALTER TABLE ONLY public.x ATTACH PARTITION public.stranger DEFAULT;\n"
                   "COPY public.child (key, value) FROM stdin;\n\\.\n")  # fmt: skip
         for template in (COPY, QUALIFIED):
             own = template.format(schema="public", key="k")
             for table, problem in (("stranger", None), ("child", "INHERITS"),
+                                   ("part", "partition"), ("attached", "partition"),
                                    ("grandchild", "INHERITS"), ('"Keyv"', "case")):  # fmt: skip
                 other = template.format(schema="public", key="j").replace("keyv", table)
                 for rows in (own + other, other + own):
@@ -321,6 +325,21 @@ class FileTest(SourceTest):
                         self.assertIn(problem or "", result.err)
                         self.assertEqual(self.values(), {"k": b"1"})
         self.run_cli("import", stdin=(PLAIN + PLAIN.replace("keyv", "KEYV")).encode())
+
+    def test_inherited_columns_come_first(self):
+        for own, rest, is_refused in (
+            ("", "VALUES ('k', '1')", False),
+            ("value text", "VALUES ('k', '1')", False),
+            ("key text, value text", "VALUES ('k', '1')", False),
+            ("key text", "(value, key) VALUES ('1', 'k')", False),
+            ("key text", "VALUES ('1', 'k')", True),
+        ):
+            dump = f"CREATE TABLE keyv ({own}) INHERITS (base);\nINSERT INTO keyv {rest};\n"
+            with self.subTest(dump):
+                result = self.run_cli("import", *REPLACE, stdin=dump.encode(),
+                                      expect=LOCAL if is_refused else OK)  # fmt: skip
+                self.assertEqual("--column-inserts" in result.err, is_refused)
+                self.assertEqual(self.values(), {"k": b"1"})
 
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
