@@ -116,7 +116,7 @@ static const struct {
     {"max_output", 4096},
     /* Parts of a node's memory. */
     {"once_bytes", 524288},
-    {"LARGE_RESULTS_BYTES", 262144},
+    {"LARGE_RESULTS_BYTES", 16384},
 };
 
 enum { N_THRESHOLDS = sizeof table / sizeof table[0], CACHE_SLOTS = 1021, DOUBLINGS = 3 };
