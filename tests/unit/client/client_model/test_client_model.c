@@ -5,6 +5,7 @@
 
 #include "client/src/lane.h"
 #include "client/src/project.h"
+#include "protocol/frame.h"
 #include "tests/unit/client/client_model/model.h"
 #include "tests/unit/test.h"
 
@@ -560,9 +561,30 @@ TEST(a_slow_project_does_not_delay_shared_requests) {
     }
 }
 
+/* Returns how many bytes of later uploads may overtake an upload. The client starts others only
+ * while the upload waits for credit, and then only fills the buffers, behind which the upload
+ * continues. A node withholds less than a quarter of the window, so each wait lets the rest
+ * through. The budget also limits the uploads that are in progress, and since those take equal
+ * turns, each of them is replaced at most once. */
+static size_t max_overtaking_bytes(size_t size) {
+    enum {
+        WINDOW = FRAME_WINDOW_MIN,
+        BYTES_PER_WAIT = WINDOW / 4 * 3,
+        HEADERS_BYTES = 1024,
+        /* Linux doubles the largest SO_SNDBUF of network.c, and one packet may exceed that. */
+        SOCKET_BYTES = 3 * 65536,
+        BATCH_BYTES = 65536 + FRAME_DATA_MAX,
+        BUDGET_BYTES = 16 * WINDOW
+    };
+    size_t n_waits = (size + HEADERS_BYTES + BYTES_PER_WAIT - 1 - WINDOW) / BYTES_PER_WAIT;
+    size_t bytes = n_waits * (SOCKET_BYTES + BATCH_BYTES);
+    return bytes < (size_t)2 * BUDGET_BYTES ? bytes : (size_t)2 * BUDGET_BYTES;
+}
+
 /* The uploads take much longer than a probe or a stall. */
 static void run_slow_uploads(void) {
-    enum { LONG_MS = 100000, SMALL_WAIT_MS = 1000 };
+    /* The overhead is that of the headers, the small requests and the steps of the clock. */
+    enum { LONG_MS = 100000, SMALL_WAIT_MS = 1000, OVERHEAD_MS = 50 };
     const struct model_call *uploads[40];
     unsigned n = 8 + draw(32);
     size_t size = 20000 + draw(draw(2) ? 40000 : 280000);
@@ -581,11 +603,14 @@ static void run_slow_uploads(void) {
     while (model.n_pending > 0) {
         run_for(100);
     }
-    /* Each upload may share the link with the few that fit in the buffers. */
+    size_t queued_bytes[NODES + 1] = {0}; /* Each node has its own link. */
     for (unsigned i = 0; i < n; i++) {
-        uint64_t due_ms = began_ms + ((i + 1) * size + 5 * (size < 40000 ? 40000 : size)) /
-                                         model.upload_bytes_per_ms;
-        REQUIRE(uploads[i]->completed_ms <= due_ms && uploads[i]->arrivals == 1, uploads[i]->label);
+        size_t *queued = &queued_bytes[cluster_leader_of(1 + i)];
+        *queued += size;
+        uint64_t due_ms = began_ms + OVERHEAD_MS +
+                          (*queued + max_overtaking_bytes(size)) / model.upload_bytes_per_ms;
+        REQUIRE(uploads[i]->arrivals == 1, uploads[i]->label);
+        REQUIRE(uploads[i]->completed_ms <= due_ms, uploads[i]->label);
     }
     REQUIRE(network_count_connects() == connects, "no connection is dropped");
     model.upload_bytes_per_ms = 0;
