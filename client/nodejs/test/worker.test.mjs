@@ -1,9 +1,12 @@
 // The patterns of the contract, as functions in the worker example, over HTTP against a cluster: first
 // at rest, then while leaders are killed.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import http from 'node:http';
 import { createRequire } from 'node:module';
+import net from 'node:net';
 import path from 'node:path';
+import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { kill, leader, projectName, restart, seeds, sleep, SLOW, until } from './lib/store.mjs';
 
@@ -166,6 +169,30 @@ test('bad requests to the host', async () => {
   });
   assert.equal(response.status, 400);
   await response.text();
+});
+
+test('a closing host answers the requests under way, and waits for no other connection', { timeout: 60000 }, async (context) => {
+  const closing = new Host({ connection: { nodes: seeds(), timeout: 20000 }, functions: FUNCTIONS, blocked: 20000 });
+  context.after(() => closing.close());
+  const port = await closing.listen(0);
+  const unused = net.connect(port, '127.0.0.1');
+  await once(closing.server, 'connection');
+  // A request stays under way until its body is sent.
+  const head = `POST /${projectName()}/counter HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n`;
+  const begin = async () => {
+    const socket = net.connect(port, '127.0.0.1');
+    socket.write(head);
+    await once(closing.server, 'request');
+    return socket;
+  };
+  const [single, pipelined] = [await begin(), await begin()];
+  const closed = closing.close(3600000);
+  assert.equal(await text(unused), '');
+  single.write('x');
+  assert.match(await text(single), /^HTTP\/1.1 200 OK.*^connection: close/ims);
+  pipelined.write(`x${head}x`);
+  assert.deepEqual((await text(pipelined)).match(/HTTP\/1.1 \d+/g), ['HTTP/1.1 200', 'HTTP/1.1 200']);
+  await closed;
 });
 
 test('every pattern while leaders are killed: no request fails, no session is lost', async (t) => {

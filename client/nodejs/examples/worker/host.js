@@ -64,6 +64,8 @@ class Host {
   #projects = new Map();
   /** @type {Set<Promise<unknown>>} */
   #closing = new Set(); // the idle projects that are finishing their unawaited calls
+  /** @type {Map<import('node:net').Socket, number>} */
+  #connections = new Map(); // with the number of requests that are under way on each
   #options;
   #sweep;
   /** @type {Promise<import('invoke-kv').Store> | undefined} */
@@ -85,6 +87,30 @@ class Host {
     // Longer than load balancers keep an idle connection, or they send a request into one that just ends.
     const server = { keepAliveTimeout: 75000 };
     this.server = http.createServer(server, (request, response) => this.#serve(request, response));
+    this.server.on('connection', (socket) => {
+      this.#connections.set(socket, 0);
+      socket.on('close', () => this.#connections.delete(socket));
+    });
+  }
+
+  /**
+   * @param {import('node:net').Socket} socket
+   * @param {number} change
+   */
+  #countRequests(socket, change) {
+    const count = this.#connections.get(socket);
+    if (count !== undefined) {
+      this.#connections.set(socket, count + change);
+      this.#endIfUnused(socket);
+    }
+  }
+
+  // server.close() ends neither a connection that has had no request yet, nor one that becomes idle later.
+  /** @param {import('node:net').Socket} socket */
+  #endIfUnused(socket) {
+    if (!this.server.listening && this.#connections.get(socket) === 0) {
+      socket.destroy();
+    }
   }
 
   // The connection that all processes share. After a failure, the next request tries again.
@@ -158,9 +184,15 @@ class Host {
    * @param {http.ServerResponse} response
    */
   async #serve(request, response) {
+    const { socket } = request;
+    this.#countRequests(socket, 1);
+    response.on('close', () => this.#countRequests(socket, -1));
     const { status, headers, body } = await this.#answer(request).catch((error) =>
       failure(error.status ?? 500, error.message),
     );
+    if (!this.server.listening && this.#connections.get(socket) === 1) {
+      response.setHeader('connection', 'close'); // The client must not send another request into it.
+    }
     try {
       response.writeHead(status, headers).end(body);
     } catch (error) {
@@ -190,7 +222,11 @@ class Host {
   async close(patience = 0) {
     clearInterval(this.#sweep);
     setTimeout(() => this.server.closeAllConnections(), patience).unref();
-    await new Promise((resolve) => this.server.close(resolve));
+    const closed = new Promise((resolve) => this.server.close(resolve));
+    for (const socket of this.#connections.keys()) {
+      this.#endIfUnused(socket);
+    }
+    await closed;
     await Promise.all([...this.#closing, ...[...this.#projects.values()].map((project) => project.close())]);
     await (await this.#store?.catch(() => undefined))?.close();
   }
