@@ -359,6 +359,9 @@ export interface Kv {
 
   /** Resolves to the key's value, or null when the key is missing or has expired. */
   get<T = any>(key: string): Promise<T | null>;
+  // The intersection keeps implementations whose second parameter is CallOptions assignable to this method.
+  /** `'json'` has no effect, because get() always parses the value. */
+  get<T = any>(key: string, type: 'json' & CallOptions): Promise<T | null>;
   get<T = any>(key: string, options?: CallOptions): Promise<T | null>;
   /** Stores a value. `ttl` is in milliseconds; without it, or with 0, null or Infinity, the key does not expire. */
   set(key: string, value: Plain, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;

@@ -154,7 +154,12 @@ function checkLimits(options) {
   check.signal(signal);
 }
 
+// A boolean is the result of an earlier call, as in kv.delete(key).then(kv.clear). Unlike a string or a number, it cannot
+// be meant to select keys.
 function clearOptions(options) {
+  if (typeof options === 'boolean') {
+    return undefined;
+  }
   if (options && (!isRecord(options) || 'prefix' in options)) {
     throw new TypeError('clear() deletes all keys, and its options must be an object such as { timeout: ... }; to delete the keys with a prefix, use deletePrefix(prefix)');
   }
@@ -260,7 +265,8 @@ class Kv {
 
   // --- the contract ------------------------------------------------------------------------------
 
-  get(key, options) {
+  get(key, given) {
+    const options = given === 'json' ? undefined : given; // Other stores need this word for what get() always does.
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);

@@ -7,7 +7,9 @@ import { test } from 'node:test';
 const LISTENERS = ['close', 'disconnect', 'drain', 'stop', 'unlock'];
 // Marks the position of the options in a sample.
 export const OPTIONS = Symbol('options');
-const WRONG = ['cache:', 60000, true, ['cache:home'], () => {}, new Map([['a', 1]]), new Date(), { noSuchOption: 1 }];
+const WRONG = ['cache:', 'json', 'JSON', 'text', 60000, true, ['cache:home'], () => {}, new Map([['a', 1]]), new Date(), { noSuchOption: 1 }];
+// What a method of a kv accepts in place of its options, because it is harmless and earlier releases accepted it.
+const HARMLESS = { clear: true, get: 'json' };
 
 function methodsOf(object) {
   const names = new Set();
@@ -30,13 +32,15 @@ async function run(object, name, args) {
  * @param {Record<string, any[]>} samples valid arguments for all parameters of each method
  * @param {string[]} [indexed] the methods for which a number after the first argument is the index of an iteration
  * @param {string[]} [names]
+ * @param {Record<string, unknown>} [harmless] the one wrong value that a method accepts in place of its options
  */
-export async function checkRefusals(object, samples, indexed = [], names = methodsOf(object)) {
+export async function checkRefusals(object, samples, indexed = [], names = methodsOf(object), harmless = {}) {
   assert.deepEqual(names, Object.keys(samples).sort(), 'each method needs a sample');
   for (const [name, sample] of Object.entries(samples)) {
     const valid = sample.map((item) => (item === OPTIONS ? {} : item));
     for (const wrong of WRONG) {
-      const calls = [[...valid, wrong], ...(sample.at(-1) === OPTIONS ? [[...valid.slice(0, -1), wrong]] : [])];
+      const isWrongOption = sample.at(-1) === OPTIONS && wrong !== harmless[name];
+      const calls = [[...valid, wrong], ...(isWrongOption ? [[...valid.slice(0, -1), wrong]] : [])];
       for (const args of calls.filter(({ length }) => !(wrong === 60000 && length === 2 && indexed.includes(name)))) {
         const refusal = { name: 'TypeError', message: /has no use for argument|has no option|options must be an object/ };
         await assert.rejects(run(object, name, args), refusal, `${name}() with ${wrong} as argument ${args.length}`);
@@ -91,7 +95,7 @@ export function signatures({ fresh }) {
       setBytes: ['a', new Uint8Array(1), null, OPTIONS],
       setStream: ['a', ['2'], null, OPTIONS],
       update: ['a', () => 2, null, OPTIONS],
-    }, [...OF_KEY, ...OF_KEYS, 'advance', 'command', 'queue']);
+    }, [...OF_KEY, ...OF_KEYS, 'advance', 'command', 'queue'], methodsOf(kv), HARMLESS);
     const empty = sampling([...OF_KEYS, 'setMany', 'setManyText'], [[], OPTIONS]);
     await checkRefusals(kv, empty, OF_KEYS, Object.keys(empty).sort());
     await assert.rejects(kv.setMany([['a', 2, null, { ifMissing: true }]]), TypeError);
@@ -150,6 +154,19 @@ export function signatures({ fresh }) {
     await assert.rejects(Promise.all(keys.map(kv.set)), TypeError);
     await assert.rejects(iterate('Map.forEach()', keys, kv.set), TypeError);
     await assert.rejects(Promise.all(keys.map(kv.clear)), TypeError);
+  });
+
+  test('harmless arguments that earlier releases accepted keep working', async () => {
+    const kv = await fresh();
+    await kv.setMany({ a: { n: 1 }, b: 'text', c: 3 });
+    assert.deepEqual(await Promise.all(['a', 'b', 'missing'].map((key) => kv.get(key, 'json'))), [{ n: 1 }, 'text', null]);
+    assert.deepEqual(await Promise.all([kv.update('c', (c) => c + 1), kv.get('c', 'json')]), [4, 4]);
+    await assert.rejects(kv.get('a', 'json', { timeout: 5000 }), TypeError);
+    for (const key of ['a', 'missing']) {
+      await kv.set('b', 2);
+      await kv.delete(key).then(kv.clear);
+      assert.equal(await kv.has('b'), false);
+    }
   });
 
   test('an argument without content is not refused', async () => {

@@ -68,6 +68,7 @@ export const fake: Pick<Kv, 'get' | 'set'> = {
   get: async () => null,
   set: async (key: string, value: unknown): Promise<any> => void [key, value],
 };
+export const typedFake: Pick<Kv, 'get'> = { get: (key: string, options?: CallOptions) => kv.get(key, options) };
 
 // --- values -----------------------------------------------------------------------------------------------
 

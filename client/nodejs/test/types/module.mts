@@ -38,6 +38,9 @@ async function values(kv: Kv): Promise<void> {
 async function calls(kv: Kv): Promise<void> {
   const name: string | null = await kv.get<string>('name');
   const any = await kv.get('any');
+  (await kv.get<string>('name', 'json'))?.toUpperCase();
+  // @ts-expect-error
+  await kv.get('name', 'text');
   any.whatever;
   const stored: void = await kv.set('a', { b: 1 }, 1000);
   const created: boolean = await kv.set('a', 1, null, { ifMissing: true });
