@@ -529,10 +529,15 @@ void order_note_progress(struct request *request) {
         handle_of(request)->progress_ms = now_ms;
     }
     for (uint32_t i = 0; i < entry->n_claims; i++) {
-        struct order_entry *next =
-            entry->claims[i].next != NULL ? &entry->claims[i].next->request->order : NULL;
-        if (next != NULL && (entry->is_exclusive || next->is_exclusive)) {
-            next->progress_ms = handle_of(request)->progress_ms = now_ms;
+        for (const struct claim *at = entry->claims[i].next; at != NULL; at = at->next) {
+            struct order_entry *next = &at->request->order;
+            if (entry->is_exclusive || next->is_exclusive) {
+                next->progress_ms = handle_of(request)->progress_ms = now_ms;
+            }
+            /* As in predecessor_of(), a write looks past the reads that do not delay it. */
+            if (entry->delays_no_write || !next->delays_no_write) {
+                break;
+            }
         }
     }
 }
@@ -559,7 +564,10 @@ bool order_extend_deadline(struct request *request) {
         follows_another(entry) ? handle_of(request)->progress_ms : entry->progress_ms;
     if (entry->is_stalled || since_ms == 0 ||
         since_ms + client->options.timeout_ms <= client->now_ms) {
-        stall_successors(entry);
+        /* No successor waits for such a read, so it only passes on an earlier write's stall. */
+        if (entry->is_stalled || !entry->delays_no_write) {
+            stall_successors(entry);
+        }
         return false;
     }
     request->deadline_ms = since_ms + client->options.timeout_ms;

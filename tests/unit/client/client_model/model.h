@@ -226,6 +226,8 @@ void order_model_start(void);
 void order_model_call(ikv_project *project, unsigned handle, uint32_t timeout_ms);
 /* Executes a request that its session has accepted. `done` is the session's highest DONE. */
 void order_model_execute(struct stream *stream, const struct once_prefix *once, unsigned done);
+/* Requires that no call has failed while the calls that it waits for were making progress. */
+void order_model_require_due_timeouts(void);
 /* Checks the order of all calls, and returns how many have failed since the last check. */
 unsigned order_model_check(void);
 

@@ -13,6 +13,7 @@ struct ordered_call {
     unsigned keys; /* a bit for each */
     enum access access;
     bool is_complete;
+    uint64_t completed_ms;
     int error;
     int64_t reply;
     int64_t execution; /* the latest one, or 0 */
@@ -38,6 +39,7 @@ static void on_reply(void *data, ikv_reply *reply) {
     struct ordered_call *call = data;
     REQUIRE(!call->is_complete, call->label);
     call->is_complete = true;
+    call->completed_ms = clock_now_ms();
     call->error = ikv_reply_error(reply);
     call->reply = call->error == IKV_OK ? ikv_reply_value(reply)->integer : 0;
     model.n_pending--;
@@ -175,6 +177,30 @@ static void require_order(const struct ordered_call *earlier, const struct order
         snprintf(both, sizeof both, "%s %s, then %s %s", earlier->command, earlier->label,
                  later->command, later->label);
         model_fail(__FILE__, __LINE__, "the order of calls", both);
+    }
+}
+
+/* The latest progress of the calls that a call waits for restarts its timeout. It can still spend
+ * that timeout in a lane behind other calls, and then the later calls on its keys may fail too. */
+static void require_due_timeout(const struct ordered_call *later) {
+    uint64_t progress_ms = 0;
+    for (const struct ordered_call *earlier = calls; earlier < later; earlier++) {
+        if (earlier->error != IKV_OK && earlier->access != ACCESS_OBSERVE &&
+            (earlier->keys & later->keys) != 0 && earlier->completed_ms <= later->completed_ms) {
+            return;
+        }
+        if (must_precede(earlier, later) && earlier->completed_ms > progress_ms) {
+            progress_ms = earlier->completed_ms;
+        }
+    }
+    REQUIRE(later->completed_ms >= progress_ms + DEFAULT_TIMEOUT_MS, later->label);
+}
+
+void order_model_require_due_timeouts(void) {
+    for (unsigned i = 0; i < n_calls; i++) {
+        if (calls[i].error != IKV_OK) {
+            require_due_timeout(&calls[i]);
+        }
     }
 }
 

@@ -682,14 +682,15 @@ static void run_long_chains(void) {
     open_ordered_handles();
     model.ordered_call_ms = 400;
     uint64_t began_ms = clock_now_ms();
-    for (unsigned i = 0; i < CALLS; i++) {
+    for (unsigned i = 0; i < 2 * CALLS; i++) {
         order_model_call(model.handles[0].project, 0, 0);
     }
     while (model.n_pending > 0) {
         run_for(100);
     }
     REQUIRE(clock_now_ms() > began_ms + (uint64_t)2 * DEFAULT_TIMEOUT_MS, "the chain is long");
-    REQUIRE(order_model_check() == 0, "a chain that makes progress does not time out");
+    order_model_require_due_timeouts();
+    order_model_check();
 
     for (unsigned i = 0; i < CALLS; i++) {
         order_model_call(model.handles[0].project, 0, 0);
@@ -709,7 +710,7 @@ static void run_long_chains(void) {
 
 TEST(the_default_timeout_does_not_limit_the_length_of_a_chain) {
     uint64_t first = tests_seed();
-    for (uint64_t seed = first; seed < first + tests_rounds(5, 40); seed++) {
+    for (uint64_t seed = first; seed < first + tests_rounds(30, 50); seed++) {
         draw_large_model(seed, true);
         model.login = LOGIN_NONE;
         run_round(run_long_chains);
