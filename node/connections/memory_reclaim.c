@@ -64,7 +64,7 @@ static uint64_t sum_of_owner(const struct candidate *candidates, size_t n, size_
 
 /* Returns what each owner may keep. */
 static uint64_t choose_limit(const struct candidate *candidates, size_t n, uint64_t wanted,
-                             uint64_t allowance) {
+                             uint64_t floor_bytes) {
     uint64_t *sizes = mem_zalloc(n, sizeof *sizes);
     uint64_t total = 0;
     size_t n_owners = 0;
@@ -73,8 +73,8 @@ static uint64_t choose_limit(const struct candidate *candidates, size_t n, uint6
         total += sizes[n_owners++];
     }
     uint64_t limit = UINT64_MAX;
-    if (total > allowance) {
-        wanted = wanted < total - allowance ? wanted : total - allowance;
+    if (total > floor_bytes) {
+        wanted = wanted < total - floor_bytes ? wanted : total - floor_bytes;
         limit = memory_limit_that_frees(sizes, n_owners, wanted);
     }
     mem_free(sizes);
@@ -88,7 +88,7 @@ bool memory_reclaim(struct session_host *host, uint64_t used, uint64_t max) {
     }
     struct candidate *candidates = mem_zalloc(host->n_sessions, sizeof *candidates);
     size_t n = list_candidates(host, candidates);
-    uint64_t limit = choose_limit(candidates, n, used - target, memory_client_allowance(max));
+    uint64_t limit = choose_limit(candidates, n, used - target, memory_client_floor(max));
     bool has_closed = false;
     struct error error;
     error_set(&error, ERROR_BUSY,

@@ -12,7 +12,7 @@ static uint64_t excess(uint64_t value, uint64_t limit) {
     return value > limit ? value - limit : 0;
 }
 
-uint64_t memory_client_allowance(uint64_t max) {
+uint64_t memory_client_floor(uint64_t max) {
     uint64_t least = LIMIT_REPLY_SIZE + LIMIT_REPLY_SIZE / 4;
     return max / 8 > least ? max / 8 : least;
 }
@@ -60,7 +60,7 @@ struct memory_blame memory_blame_decide(const struct memory_ledger *ledger, uint
     const struct memory_blame blame = {.owner_limit_bytes = memory_limit_that_frees(
                                            sizes, n, shortage + OVERSHOOT_WEIGHT * overshoot),
                                        .spares_others = surplus > shortage,
-                                       .is_strict = surplus > memory_client_allowance(max)};
+                                       .is_strict = surplus > memory_client_floor(max)};
     mem_free(sizes);
     return blame;
 }

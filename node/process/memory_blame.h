@@ -18,7 +18,7 @@
 struct memory_blame {
     uint64_t owner_limit_bytes; /* An owner that holds more is blamed, unless this is 0. */
     bool spares_others;
-    /* The large owners hold more than memory_client_allowance(). A blamed one then may not read or
+    /* The large owners hold more than memory_client_floor(). A blamed one then may not read or
      * buffer more input either, and can be disconnected. */
     bool is_strict;
 };
@@ -37,7 +37,7 @@ bool memory_blame_refuses(const struct memory_blame *blame, enum memory_level le
                           bool is_write);
 
 /* Returns what clients may hold without being disconnected. It has room for the largest reply. */
-uint64_t memory_client_allowance(uint64_t max);
+uint64_t memory_client_floor(uint64_t max);
 /* Returns the highest limit for each size that removes `bytes` from their sum, but at least
  * MEMORY_LITTLE_BYTES. Sorts the sizes. */
 uint64_t memory_limit_that_frees(uint64_t *sizes, size_t n, uint64_t bytes);

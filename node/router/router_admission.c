@@ -70,7 +70,7 @@ bool lead_awaits_pop(struct route *route, uint64_t gateway, struct slice bytes) 
     if (reserve_worker_write(&command) != WORKER_RECORDS_JOB) {
         return false;
     }
-    struct pop_wait *wait = &reserve->waits[gateway % ROUTER_GATEWAY_ROUNDS];
+    struct pop_wait *wait = &reserve->waits[gateway % ROUTER_GATEWAY_SLOTS];
     uint64_t now_ms = router_now(route->router);
     if (fits_reserve(route, bytes.size)) {
         wait->index = 0;

@@ -511,7 +511,7 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
     }
     /* A read that needs no round still stays behind the earlier reads of its gateway. */
     struct group *group = route->shard->group;
-    uint64_t *round = &route->lead.gateway_rounds[from % ROUTER_GATEWAY_ROUNDS];
+    uint64_t *round = &route->lead.gateway_rounds[from % ROUTER_GATEWAY_SLOTS];
     bool is_confirmed = (forward->flags & FORWARD_CONFIRMS_TERM) != 0 &&
                         forward->term == group_term(group) && group_confirm_read(group, from);
     if (!is_confirmed) {

@@ -20,7 +20,7 @@ enum {
 
 enum { ROUTER_BATCHES_MAX = 256 }; /* entries proposed at once */
 
-enum { ROUTER_GATEWAY_ROUNDS = 16 };
+enum { ROUTER_GATEWAY_SLOTS = 16 };
 
 /* A forwarded command in a batch that has not been proposed yet. */
 struct batched_forward {
@@ -50,7 +50,7 @@ struct route_lead {
     struct list_node reading;    /* confirmed reads that wait for the state machine */
     uint64_t confirmed_round;    /* Reads up to this round have left `confirming`. */
     /* The latest round of each gateway's reads, by node ID. A collision only delays a read. */
-    uint64_t gateway_rounds[ROUTER_GATEWAY_ROUNDS];
+    uint64_t gateway_rounds[ROUTER_GATEWAY_SLOTS];
     unsigned read_jobs;      /* the number of running jobs with linearizable reads */
     uint64_t large_reply_ms; /* when a forwarded read last had one */
     struct route_deferred deferred;
@@ -69,7 +69,7 @@ struct route_lead {
         struct pop_wait {
             uint64_t index; /* the commit index to wait for, or 0 if the latest record fit */
             uint64_t since_ms;
-        } waits[ROUTER_GATEWAY_ROUNDS]; /* by node ID; see lead_awaits_pop() */
+        } waits[ROUTER_GATEWAY_SLOTS]; /* by node ID; see lead_awaits_pop() */
     } reserve;
 };
 

@@ -104,7 +104,7 @@ static uint64_t promised_bytes(const struct memory_monitor *monitor) {
     uint64_t max = monitor->ceiling.max;
     uint64_t stored =
         ledger->bytes[MEMORY_ONCE] + ledger->bytes[MEMORY_ROWS] + ledger->bytes[MEMORY_FEED];
-    bool matters = max > 0 && ledger->client_bytes > memory_client_allowance(max);
+    bool matters = max > 0 && ledger->client_bytes > memory_client_floor(max);
     return matters ? stored + memory_surplus(ledger) : 0;
 }
 

@@ -180,7 +180,7 @@ uint64_t assessment_unstable_ms(const struct assessment *assessment) {
 static void judge_latest_write(struct assessment *assessment,
                                const struct assessment_input *input) {
     bool has_new_batch = input->log_batches != assessment->log_batches;
-    uint64_t stall_ms = FITNESS_SYMPTOM_UNITS * assessment->unit_ms + assessment->log_allowance_ms;
+    uint64_t stall_ms = FITNESS_SYMPTOM_UNITS * assessment->unit_ms + assessment->log_grace_ms;
     bool is_stalling = !has_new_batch && assessment->log_wait_ms >= stall_ms;
     uint64_t limit_ms = assessment->unit_ms * 4 / 5 + input->latest_batch_bytes / LOG_BYTES_PER_MS;
     if (!is_stalling && input->latest_batch_ms < limit_ms) {
@@ -197,7 +197,7 @@ static void measure_log(struct assessment *assessment, const struct assessment_i
         assessment->log_wait_ms = 0;
     } else {
         if (assessment->log_wait_ms == 0) {
-            assessment->log_allowance_ms = input->log_queued_bytes / LOG_BYTES_PER_MS;
+            assessment->log_grace_ms = input->log_queued_bytes / LOG_BYTES_PER_MS;
         }
         assessment->log_wait_ms += input->elapsed_ms;
     }
@@ -214,9 +214,9 @@ static void measure_log(struct assessment *assessment, const struct assessment_i
 /* Returns the problems that have lasted for this many units. */
 static unsigned lasting_problems(const struct assessment *assessment,
                                  const struct assessment_input *input, unsigned units,
-                                 uint64_t log_allowance_ms) {
+                                 uint64_t log_grace_ms) {
     uint64_t limit_ms = units * assessment->unit_ms;
-    return (assessment->log_wait_ms >= limit_ms + log_allowance_ms ? FITNESS_DISK_STALLED : 0U) |
+    return (assessment->log_wait_ms >= limit_ms + log_grace_ms ? FITNESS_DISK_STALLED : 0U) |
            (input->is_disk_low || input->log_lacks_space ? FITNESS_DISK_LOW : 0U) |
            (assessment->missing_links_ms >= limit_ms ? FITNESS_MISSING_LINKS : 0U);
 }
@@ -228,7 +228,7 @@ void assessment_update(struct assessment *assessment, const struct assessment_in
     assessment->missing_links_ms =
         is_missing_links(assessment) ? assessment->missing_links_ms + input->elapsed_ms : 0;
     unsigned faults =
-        lasting_problems(assessment, input, FITNESS_FAULT_UNITS, assessment->log_allowance_ms);
+        lasting_problems(assessment, input, FITNESS_FAULT_UNITS, assessment->log_grace_ms);
     if ((faults & FITNESS_DISK_STALLED) != 0) {
         assessment->stall_ms = assessment->log_wait_ms;
         assessment->stall_until_ms = input->now_ms + FITNESS_MEMORY_MS;

@@ -56,7 +56,7 @@ struct assessment {
     uint64_t symptom_until_ms[FITNESS_FAULT_KINDS];
     uint64_t log_batches;
     uint64_t log_wait_ms;        /* how long the log has been writing without finishing a batch */
-    uint64_t log_allowance_ms;   /* the part of that time which the size of the batch explains */
+    uint64_t log_grace_ms;       /* the part of that time which the size of the batch explains */
     uint64_t longest_wait_ms[2]; /* in this period of FITNESS_MEMORY_MS, and in the previous one */
     uint64_t slow_log_until_ms;  /* 0 after a quick write */
     uint64_t stall_ms;           /* log_wait_ms when FITNESS_DISK_STALLED last held */

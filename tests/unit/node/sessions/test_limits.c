@@ -915,7 +915,7 @@ TEST(only_the_largest_owner_is_refused_and_disconnected) {
     assert_in_range(count_closed("loud"), 1100, 1300); /* 64 MiB */
     assert_int_equal(count_closed("medium") + loud->closing + quiet->closing, 0);
     assert_true(memory_reclaim(&t.host, max, max));
-    assert_false(memory_reclaim(&t.host, max, max)); /* The rest is within the allowance. */
+    assert_false(memory_reclaim(&t.host, max, max)); /* The rest is below the floor. */
     free_sessions();
     end();
 }
