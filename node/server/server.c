@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/cluster/heal/divergence.h"
 #include "node/cluster/join/restore_file.h"
@@ -375,6 +376,9 @@ static void free_server(struct local_node *local) {
     archive_free(server->archive);
     observer_free(server->observer);
     memory_monitor_free(server->memory_monitor);
+    /* The charges for HTTP are only a copy from its thread. */
+    CHECKED_ASSERT(server->sessions.memory.client_bytes ==
+                   server->sessions.memory.bytes[MEMORY_HTTP]);
     memory_ledger_free(&server->sessions.memory);
     recorder_free(server->recorder);
     collector_free(server->collector);

@@ -14,8 +14,12 @@ enum { SPARSE_STRIDE = 128, SPARSE_UNACKNOWLEDGED = 256 };
 
 /* A row names a command, or a container with all of its subcommands. */
 static const struct substitution exclusions[] = {
-    {"client", "It acts on connections, including those of other workloads."},
-    {"cluster", "The simulator's operator sends it, and must know of every change."},
+    {"client|caching", "It needs CLIENT TRACKING, which changes the connection's mode."},
+    {"client|info", "It describes a connection, and no request can contain it."},
+    {"client|kill", "It acts on the connections of other workloads."},
+    {"client|list", "It describes connections, and no request can contain it."},
+    {"client|unblock", "It acts on the connections of other workloads."},
+    {"cluster", "No request can contain it, and the simulator's operator must know every change."},
     {"config|resetstat", "It changes only a node's statistics."},
     {"project|hotkeys", "It reads the statistics of nodes."},
     {"project|slowlog", "It reads the statistics of nodes."},

@@ -50,6 +50,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",
         "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",
         "if (sequence > INT64_MAX && once_find_result(session, sequence) == NULL) {"),
+    "after-below-its-level": (
+        "an ordered command is logged before its feature level",
+        "node/commands/connection/once.c",
+        "    return call_check_level(call, MACHINE_LEVEL_8);\n", "    return true;\n"),
     "repeated-read-unchecked": (
         "a repeated ordered read returns a later value", "node/machine/exec/once.c",
         "        !slice_equal(buffer_slice(&first), buffer_slice(&again))) {",

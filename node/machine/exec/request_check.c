@@ -135,6 +135,10 @@ static unsigned allowed_changes(const struct request_check *check, const struct 
     enum command_kind kind = command->kind == COMMAND_ONCE
                                  ? command_view(command_unwrap_once(command)).kind
                                  : command->kind;
+    unsigned purges = keyspace->n_purged != check->n_purged ? CHANGES_OWN : 0;
+    if (!command_is_write(kind)) { /* An ordered read is applied like a write. */
+        return purges;
+    }
     if (!reports_no_effect(kind, result)) {
         return changes_of_success(kind);
     }
@@ -149,8 +153,7 @@ static unsigned allowed_changes(const struct request_check *check, const struct 
         (result_is_limit(result) || result_is_postponed(result))) {
         return check->state.level >= MACHINE_LEVEL_7 ? discards : CHANGES_OWN;
     }
-    return discards | CREATES_EMPTY_DATABASES |
-           (keyspace->n_purged != check->n_purged ? CHANGES_OWN : 0);
+    return discards | CREATES_EMPTY_DATABASES | purges;
 }
 
 /* ---- the comparison; each function returns what has changed wrongly, or NULL ---- */

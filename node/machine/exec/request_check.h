@@ -1,6 +1,7 @@
 /* Compares the shard before and after a request, if checks_enabled(), and aborts unless these hold:
  *
- *   - A read, a refused write and a repeated ONCE change nothing in any project.
+ *   - A read, a refused write and a repeated ONCE change nothing in any project. If they are in the
+ *     log, the first two may purge the expired keys that they meet.
  *   - Any other write changes only its own project, and records events only for that project.
  *   - No request moves the clock.
  *

@@ -8,7 +8,7 @@
 
 /* What each entry may spend on the totals and on a recount, and what their parts cost. */
 enum { TOTALS_CREDIT_NS = 2000, RECOUNT_CREDIT_NS = 8000 };
-enum { PROJECT_NS = 40, ROW_NS = 100, FILE_NS = 150000, BYTES_PER_NS = 2 };
+enum { PROJECT_NS = 40, ROW_NS = 100, FILE_NS = 150000, BYTES_PER_NS = 2, ONCE_BYTES_PER_NS = 8 };
 /* A long recount could cause timeouts. A sample therefore ends once it has reached its cost, and
  * omits any project that alone costs more than PROJECT_NS_MAX. */
 enum { SAMPLE_NS = 20000000, FIRST_SAMPLE_NS = 100000000, PROJECT_NS_MAX = 100000000 };
@@ -47,7 +47,8 @@ static struct sample next_sample(const struct executor *executor, uint64_t enoug
     /* The files also hold obsolete rows, whose projects are unknown. */
     uint64_t stored_ns = extent.stored_rows * ROW_NS;
     sample.cost_ns += extent.files * (uint64_t)FILE_NS + extent.cached_rows * ROW_NS +
-                      (stored_ns < enough_ns ? stored_ns : enough_ns);
+                      (stored_ns < enough_ns ? stored_ns : enough_ns) +
+                      executor->once.footprint / ONCE_BYTES_PER_NS;
     return sample;
 }
 
@@ -132,6 +133,7 @@ static void recount(struct executor *executor, struct sample sample) {
     const struct projects *projects = &executor->catalog->projects;
     struct entry_check check = begin_check(executor, sample);
     bool was_sound = executor->entry_check.rows_were_sound;
+    once_check(&executor->once);
     for (size_t i = 0; i < projects->count; i++) {
         was_sound &= check.tally.projects[i].is_skipped || !projects->by_id[i]->is_unverified;
     }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/lsm/row/digest.h"
+#include "node/process/release.h"
 #include "node/router/router_internal.h"
 #include "tests/sim/checks/read_order.h"
 #include "tests/sim/cluster.h"
@@ -80,6 +81,24 @@ static void observe_result(void *data, uint64_t index, struct gateway_request_id
     receiver->on_result(receiver->job, index, request, result);
 }
 
+/* A simulated old release runs the current code, so it would decode what a real one cannot. */
+static void check_levels(const struct machine_entry *entry) {
+    struct command_batch batch;
+    struct error error;
+    if (entry->kind != MACHINE_COMMANDS ||
+        command_batch_decode(entry->payload, &batch, &error) != ERROR_NONE) {
+        return;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        unsigned level = command_level(command_batch_next_bytes(&batch));
+        if (level > release_level()) {
+            sim_fail("LEVEL entry %" PRIu64 " needs feature level %u, but a node of level %u has "
+                     "applied it",
+                     entry->index, level, release_level());
+        }
+    }
+}
+
 __typeof__(machine_apply_until_full) __real_machine_apply_until_full,
     __wrap_machine_apply_until_full;
 
@@ -90,6 +109,9 @@ enum error_code __wrap_machine_apply_until_full(struct machine *machine,
     struct receiver receiver = {on_result, data};
     enum error_code code =
         __real_machine_apply_until_full(machine, entries, n, observe_result, &receiver, error);
+    for (unsigned i = 0; i < n && entries[i].index <= machine_applied_index(machine); i++) {
+        check_levels(&entries[i]);
+    }
     results_leader_apply_us +=
         receiver.job->reply_term != 0 ? receiver.job->work.meter.total_us : 0;
     return code;

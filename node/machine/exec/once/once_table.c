@@ -451,3 +451,49 @@ struct once_usage once_payers_usage(const struct once_payers *payers, struct sli
     const struct once_payer *payer = once_payers_find(payers, name);
     return payer != NULL ? payer->use : (struct once_usage){0};
 }
+
+/* --- recount ---------------------------------------------------------------------------------- */
+
+/* Also adds the session's hashes to `digest`. */
+static struct once_usage recount_session(const struct once_session *session, uint64_t *digest) {
+    struct once_usage use = {.sessions = 1, .footprint = ONCE_SESSION_FOOTPRINT};
+    *digest += header_hash(session);
+    for (unsigned i = 0; i < session->n_chunks; i++) {
+        const struct once_chunk *chunk = session->chunks[i];
+        use.memory += ONCE_CHUNK_BYTES;
+        use.footprint += ONCE_CHUNK_FOOTPRINT;
+        for (unsigned k = 0; k < chunk->count; k++) {
+            const struct once_result *result = &chunk->results[k];
+            bool is_on_heap = result->size > ONCE_INLINE_MAX && !once_is_large(result);
+            use.disk += once_is_large(result) ? result->size : 0;
+            use.memory += is_on_heap ? result->size : 0;
+            use.footprint += ONCE_RESULT_FOOTPRINT + (is_on_heap ? result->size : 0);
+            *digest += result->hash;
+        }
+    }
+    ASSERT(session->bytes == use.memory + use.disk && session->large_bytes == use.disk &&
+           session->footprint == use.footprint);
+    return use;
+}
+
+void once_check(const struct once *once) {
+    struct once_usage paid = {0}, all = {0};
+    uint64_t digest = 0;
+    HASH_EACH(struct once_payer, payer, &once->payers.by_name, node) {
+        struct once_usage own = {0};
+        LIST_EACH(struct once_session, session, &payer->sessions, payer_link) {
+            add_usage(&own, recount_session(session, &digest));
+        }
+        ASSERT(memcmp(&own, &payer->use, sizeof own) == 0);
+        add_usage(&paid, own);
+    }
+    ASSERT(memcmp(&paid, &once->payers.use, sizeof paid) == 0);
+    for (size_t i = 0; i < once->count; i++) {
+        if (once->heap[i]->payer == NULL) {
+            add_usage(&all, recount_session(once->heap[i], &digest));
+        }
+    }
+    add_usage(&all, paid);
+    ASSERT(once->count == all.sessions && once->bytes == all.memory + all.disk &&
+           once->footprint == all.footprint && once->digest == digest);
+}

@@ -152,6 +152,9 @@ struct once {
 void once_init(struct once *once);
 void once_free(struct once *once);
 
+/* Recounts every session from its results, and aborts if a total or the digest is wrong. */
+void once_check(const struct once *once);
+
 /* NULL when there is none. The id has COMMAND_SESSION_SIZE bytes. */
 struct once_session *once_find(const struct once *once, struct slice id);
 /* Adds a session that is not there yet. */
