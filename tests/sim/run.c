@@ -372,10 +372,10 @@ static bool all_down(void) {
     return true;
 }
 
-static uint64_t least_progress(bool resets) {
-    uint64_t clients = clients_min_progress(resets);
-    uint64_t workers = workloads_progress(resets);
-    return clients < workers ? clients : workers;
+/* Names a client without progress, or returns NULL. */
+static const char *find_stalled(bool resets) {
+    const char *project = workloads_find_stalled(resets);
+    return clients_min_progress(resets) == 0 ? "the linearizability model" : project;
 }
 
 static bool all_idle(void) {
@@ -393,15 +393,16 @@ static void expect_progress(void) {
         workloads_set_reply_timeout(PATIENT_TIMEOUT);
     }
     uint64_t until = kernel_now() + PROGRESS_WITHIN;
-    (void)least_progress(true);
+    (void)find_stalled(true);
     run_for(PROGRESS_STEP);
-    uint64_t least = least_progress(needs_same_step);
-    while (least == 0) {
+    const char *stalled = find_stalled(needs_same_step);
+    while (stalled != NULL) {
         if (kernel_now() >= until) {
-            sim_fail("LIVENESS a client makes no progress although nothing is broken");
+            sim_fail("LIVENESS a client of %s makes no progress although nothing is broken",
+                     stalled);
         }
         run_for(PROGRESS_STEP);
-        least = least_progress(needs_same_step);
+        stalled = find_stalled(needs_same_step);
     }
 }
 

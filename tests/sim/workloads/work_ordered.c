@@ -159,6 +159,8 @@ static bool has_expected_result(const struct step *step, const struct reply_valu
 
 static void orderer_reply(struct worker *worker, unsigned at, const struct reply_value *reply) {
     struct orderer *orderer = (struct orderer *)worker;
+    /* Some runs stay at an earlier feature level, where this refusal is the final answer. */
+    worker->n_recent_ops += reply_needs_feature_level(reply);
     if (worker_is_refusal(reply)) {
         return;
     }

@@ -315,15 +315,15 @@ void workloads_set_reply_timeout(uint64_t ns) {
     options.reply_timeout_ns = ns;
 }
 
-uint64_t workloads_progress(bool resets) {
-    uint64_t least = UINT64_MAX;
+const char *workloads_find_stalled(bool resets) {
+    const char *project = NULL;
     for (unsigned i = 0; i < n_workers; i++) {
-        if (!workers[i]->listens) {
-            least = workers[i]->n_recent_ops < least ? workers[i]->n_recent_ops : least;
+        if (!workers[i]->listens && workers[i]->n_recent_ops == 0) {
+            project = workers[i]->project;
         }
         workers[i]->n_recent_ops = resets ? 0 : workers[i]->n_recent_ops;
     }
-    return least;
+    return project;
 }
 
 uint64_t workloads_operations(void) {

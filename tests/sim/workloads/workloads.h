@@ -43,9 +43,9 @@ bool workloads_are_idle(void);
 /* Runs the final checks. All workers must be idle. */
 void workloads_finish(void);
 void workloads_set_reply_timeout(uint64_t ns);
-/* Returns the fewest replies that any worker has received since the last call that reset the
- * counts, or UINT64_MAX if there are no workers. */
-uint64_t workloads_progress(bool resets);
+/* Returns the project of a worker that has had no successful reply since the last call that reset
+ * the counts, or NULL. */
+const char *workloads_find_stalled(bool resets);
 uint64_t workloads_operations(void);
 /* Returns a project that the workers are using, or NULL. */
 const char *workloads_some_project(void);
