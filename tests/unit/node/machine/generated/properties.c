@@ -2,6 +2,7 @@
 
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/receipt.h"
+#include "node/machine/exec/once/once_table.h"
 #include "protocol/commands/queue.h"
 #include "tests/unit/node/machine/generated/coverage.h"
 #include "tests/unit/node/machine/generated/replicas.h"
@@ -92,6 +93,62 @@ static void retries_make_progress(struct prng *prng) {
     }
     assert_true(n_refused > 0);
     buffer_free(&write);
+}
+
+/* ---- the memory of sessions ---- */
+
+struct client {
+    struct command once;
+    uint8_t session[COMMAND_SESSION_SIZE];
+    uint64_t next;
+    uint64_t done;
+};
+
+/* Each write has a chunk of its own, and returns the old value. Returns whether it has run. */
+static bool write_in_session(struct prng *prng, struct client *client) {
+    struct command set = {
+        .kind = COMMAND_SET, .project = client->once.project, .flags = COMMAND_FLAG_GET};
+    struct buffer write = {0};
+    command_encode(&write, &set, ARGS(slice_of("k"), draw_value(prng, 150, 300)));
+    const struct result *result = run(
+        client->once, ARGS(slice_make(client->session, sizeof client->session),
+                           SLICE_U64(client->next), SLICE_U64(client->done), buffer_slice(&write)));
+    buffer_free(&write);
+    assert_true(result->kind != RESULT_ERROR || result->code == ERROR_BUSY);
+    client->next += result->kind != RESULT_ERROR ? ONCE_CHUNK_RESULTS : 0;
+    return result->kind != RESULT_ERROR;
+}
+
+/* The clients of one project acknowledge their results only after BUSY, and must then be admitted.
+ * The client of another project acknowledges every result, and must never be refused. */
+static void full_sessions_delay_only_their_project(struct prng *prng) {
+    enum { HOARDERS = 12, REFUSALS = 4 };
+    struct client clients[HOARDERS + 1];
+    struct client *const quiet = &clients[HOARDERS];
+    if (replicas_state().level < MACHINE_LEVEL_8) {
+        return;
+    }
+    replicas_limit_sessions();
+    create_project("quiet", GIB);
+    for (unsigned i = 0; i <= HOARDERS; i++) {
+        struct command open = {.kind = COMMAND_ONCE_OPEN,
+                               .project = slice_of(i < HOARDERS ? "p" : "quiet")};
+        clients[i] = (struct client){open, {(uint8_t)(i + 1)}, .next = 1, .done = 1};
+        clients[i].once.kind = COMMAND_ONCE;
+        succeed(open, ARGS(slice_make(clients[i].session, COMMAND_SESSION_SIZE),
+                           SLICE_U64(LIMIT_ONCE_TTL_DEFAULT_MS)));
+    }
+    for (unsigned n_refused = 0; n_refused < REFUSALS;) {
+        struct client *hoarder = &clients[prng_below(prng, HOARDERS)];
+        if (!write_in_session(prng, hoarder)) {
+            n_refused++;
+            quiet->done = quiet->next;
+            assert_true(write_in_session(prng, quiet));
+            hoarder->done = hoarder->next;
+            assert_true(write_in_session(prng, hoarder));
+        }
+        assert_true(replicas_state().session_memory_bytes < SESSION_MEMORY_BYTES / 2);
+    }
 }
 
 /* ---- purges ---- */
@@ -233,8 +290,8 @@ static void only_delivered_pops_take_effect(struct prng *prng) {
 
 void properties_check(struct prng *prng) {
     static void (*const histories[])(struct prng *) = {
-        retries_make_progress, purges_do_not_affect_writes, due_queues_are_listed,
-        only_delivered_pops_take_effect};
+        retries_make_progress, full_sessions_delay_only_their_project, purges_do_not_affect_writes,
+        due_queues_are_listed, only_delivered_pops_take_effect};
     for (size_t i = 0; i < sizeof histories / sizeof histories[0]; i++) {
         unsigned level = MACHINE_LEVEL_MAX - (unsigned)prng_below(prng, 2);
         replicas_open(prng_next(prng), level);

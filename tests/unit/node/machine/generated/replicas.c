@@ -17,6 +17,7 @@ enum { ENTRIES_PER_TERM = 100, ALL_EVENTS_BYTES = 16 << 20 };
 static struct fixture primary, twin;
 static struct prng prng;
 static bool has_low_thresholds;
+static bool limits_sessions;
 static uint64_t default_quota;
 static uint64_t share_bytes;
 static uint64_t received_index; /* of a snapshot that the twin has not installed, or 0 */
@@ -237,8 +238,8 @@ static void replicate(struct buffer *payload) {
     command_batch_set_budget(payload->data, level >= MACHINE_LEVEL_6 ? COMMAND_BUDGET_UNIT : 0);
     bool is_limited = level >= MACHINE_LEVEL_7 && prng_below(&prng, 8) == 0;
     command_batch_set_share(payload->data, is_limited);
-    if (is_limited && level >= MACHINE_LEVEL_8) {
-        command_batch_set_once_bytes(payload->data, 0);
+    if ((is_limited || limits_sessions) && level >= MACHINE_LEVEL_8) {
+        command_batch_set_once_bytes(payload->data, SESSION_MEMORY_BYTES);
     }
     struct machine_events events = {.limit_bytes = ALL_EVENTS_BYTES};
     struct buffer outcome = apply(&primary, buffer_slice(payload), &events);
@@ -250,6 +251,10 @@ static void replicate(struct buffer *payload) {
     buffer_free(&outcome);
     catch_up(ALL_EVENTS_BYTES);
     disturb_twin();
+}
+
+void replicas_limit_sessions(void) {
+    limits_sessions = true;
 }
 
 static void set_time(struct buffer *payload, uint64_t time_ms) {
@@ -357,6 +362,7 @@ void replicas_open(uint64_t seed, unsigned level) {
     prng_seed(&prng, seed);
     key_history_reset();
     unflushed.size = received_index = n_proposed = 0;
+    limits_sessions = false;
     has_low_thresholds = prng_below(&prng, 2) == 0;
     default_quota = UINT64_C(2000) << 2 * prng_below(&prng, 6);
     fixture_begin(&twin, directory);

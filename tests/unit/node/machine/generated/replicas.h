@@ -5,12 +5,14 @@
 
 #include "node/machine/machine.h"
 
-enum { ENTRY_WRITES_MAX = 256 };
+enum { ENTRY_WRITES_MAX = 256, SESSION_MEMORY_BYTES = 512 << 10 };
 
 /* Starts a new shard at this feature level. */
 void replicas_open(uint64_t seed, unsigned level);
 void replicas_close(void);
 struct machine_state replicas_state(void);
+/* Gives every further entry of this shard SESSION_MEMORY_BYTES, instead of only some. */
+void replicas_limit_sessions(void);
 
 /* Adds an encoded write to the next entry. `result` must be zeroed, and receives the outcome unless
  * it is NULL. A write of gateway 0 is never postponed. */
