@@ -4,17 +4,10 @@
 #pragma once
 
 #include "base/key_set.h"
+#include "formats/table/sql_catalog.h"
 #include "formats/table/sql_text.h"
 
-enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE, SQL_COPY_CHILD };
-
-/* What one CREATE TABLE says about a table of the requested name. */
-struct sql_definition {
-    struct buffer name; /* with its database and schema */
-    struct row columns;
-    uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
-    bool inherits;          /* The table has further columns before `columns`. */
-};
+enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE };
 
 /* Starts as {.table = name}, which may be DATABASE.NAME, SCHEMA.NAME or DATABASE.SCHEMA.NAME. */
 struct sql_dump {
@@ -27,14 +20,10 @@ struct sql_dump {
     struct buffer spelling;   /* its name at that point */
     bool is_quoted;           /* that name was in quotes */
     bool starts_statement;    /* a new statement begins, which may have other columns */
-    uint32_t bytea_cells;     /* a bit for each column of the current statement that is a bytea */
-    struct key_set others;    /* the first skipped tables, for an error message */
+    struct sql_cells cells;   /* of the rows of the current statement */
+    struct key_set others;    /* the first tables whose rows were skipped */
     struct key_set key_parts; /* the columns that identify a row; see sql_unique.h */
-    struct key_set children;  /* the full names of its children and partitions */
-    /* A dump may define the tables of all schemas before the rows of any. */
-    struct sql_definition *definitions;
-    size_t n_definitions, definitions_capacity;
-    size_t definitions_bytes;
+    struct sql_catalog catalog;
 };
 
 /* The kind of row that sql_dump_read() returned. */

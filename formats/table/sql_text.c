@@ -181,6 +181,15 @@ bool sql_accept_char(struct sql_text *text, char sign) {
     return found;
 }
 
+bool sql_accept_any(struct sql_text *text, const char *const *words, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        if (sql_accept_word(text, words[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- names and strings ------------------------------------------------------------------------ */
 
 /* Decodes the MySQL escape that consists of a backslash and `c`. */

@@ -54,6 +54,8 @@ void sql_skip_space(struct sql_text *text);
  * buffer does not match, because it may be incomplete. */
 bool sql_accept_word(struct sql_text *text, const char *word);
 bool sql_accept_char(struct sql_text *text, char sign);
+bool sql_accept_any(struct sql_text *text, const char *const *words, size_t count);
+#define SQL_ACCEPT_ANY(text, words) sql_accept_any(text, words, sizeof(words) / sizeof((words)[0]))
 
 /* These consume a token and append its contents to `out`. A name may be quoted. A string has the
  * form '...', E'...' or, in MySQL, "...". */

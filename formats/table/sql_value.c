@@ -204,3 +204,11 @@ enum row_status sql_decode_bytea(struct sql_text *text, struct row *row, uint32_
     row_free(&encoded);
     return status;
 }
+
+bool sql_is_hex_bytea(struct slice cell) {
+    bool is_hex = slice_has_prefix(cell, "\\x");
+    for (size_t i = 2; is_hex && i < cell.size; i += 2) {
+        is_hex = number_hex_byte(cell, i) >= 0;
+    }
+    return is_hex;
+}

@@ -11,3 +11,5 @@ enum row_status sql_parse_value(struct sql_text *text, struct row *row);
 
 /* Decodes PostgreSQL's bytea format in the cells whose bit is set in `cells`. */
 enum row_status sql_decode_bytea(struct sql_text *text, struct row *row, uint32_t cells);
+/* Whether a cell has the form of a bytea in hex format. */
+bool sql_is_hex_bytea(struct slice cell);

@@ -11,6 +11,7 @@
 #include "formats/key_form.h"
 #include "formats/table/copy_text.h"
 #include "formats/table/csv.h"
+#include "formats/table/sql_value.h"
 
 enum { TABLES_IN_ERROR_MAX = 4 };
 
@@ -63,6 +64,7 @@ static enum error_code parse_names(struct table *table, const struct window *win
     if (!columns_parse_header(&table->columns, &table->row, reason)) {
         return window_refuse(window, reason, error);
     }
+    table->sql.cells.bytea &= ~table->columns.skipped; /* They need not be in hex format. */
     narrow_skipped_columns(table);
     return ERROR_NONE;
 }
@@ -104,6 +106,12 @@ static bool has_ambiguous_escape(const struct table *table, enum column column) 
         }
     }
     return has_escape;
+}
+
+static bool has_ambiguous_type(const struct table *table, enum column column) {
+    size_t position = table->columns.positions[column];
+    return (table->sql.cells.untyped >> position & 1) != 0 &&
+           sql_is_hex_bytea(row_cell(&table->row, position));
 }
 
 /* Detects unquoted spaces after a separator or around a key, which are probably unintended. */
@@ -214,6 +222,12 @@ static enum error_code parse_row(struct table *table, const struct window *windo
                              "if it starts an escape sequence, or --format csv if it is literal",
                              error);
     }
+    if (has_ambiguous_type(table, COLUMN_KEY) || has_ambiguous_type(table, COLUMN_VALUE)) {
+        return error_set(error, ERROR_INVALID,
+                         "line %" PRIu64 ": a cell that starts with \\x may be text or a bytea, "
+                         "because %s; dump just the table and its parents",
+                         window->line, sql_doubt_text(table->sql.cells.type_doubt));
+    }
     if (has_stray_blanks(table)) {
         return window_refuse(window,
                              "spaces around a key or before a value; remove them, or put the cell "
@@ -249,6 +263,22 @@ static bool is_misplaced_header(const struct table *table) {
            !(table->has_column_names && row->is_quoted[0] && row->is_quoted[1]);
 }
 
+/* A row of two cells of which only the second is a Keyv value shows the order by itself. */
+static enum error_code check_order(const struct table *table, const struct window *window,
+                                   struct error *error) {
+    const struct row *row = &table->row;
+    const struct sql_cells *cells = &table->sql.cells;
+    struct slice value = row_cell(row, 1);
+    if (cells->order_doubt == SQL_DOUBT_NONE || row->count <= cells->n_ordered ||
+        (row->count == 2 && (is_keyv(value) || is_keyv_undefined(value)))) {
+        return ERROR_NONE;
+    }
+    return error_set(error, ERROR_INVALID,
+                     "line %" PRIu64 ": the order of the columns is unknown, because %s; create "
+                     "the dump with pg_dump --column-inserts",
+                     window->line, sql_doubt_text(cells->order_doubt));
+}
+
 /* Classifies the row. *is_entry is true for data and false for a header. */
 static enum error_code interpret_row(struct table *table, const struct window *window,
                                      enum sql_row_kind names, bool *is_entry, struct error *error) {
@@ -266,7 +296,9 @@ static enum error_code interpret_row(struct table *table, const struct window *w
     if (are_names) {
         return parse_names(table, window, error);
     }
-    return is_first && *is_entry ? use_default_order(table, window, error) : ERROR_NONE;
+    enum error_code code = *is_entry ? check_order(table, window, error) : ERROR_NONE;
+    return code == ERROR_NONE && is_first && *is_entry ? use_default_order(table, window, error)
+                                                       : code;
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */

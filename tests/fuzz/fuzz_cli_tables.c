@@ -56,7 +56,7 @@ static bool read_all(enum kind kind, struct slice text, size_t step, struct buff
     }
     /* These decide whether an import is refused. */
     buffer_put_bytes(out, buffer_slice(&sql.key_parts.names));
-    buffer_put_bytes(out, buffer_slice(&sql.children.names));
+    buffer_put_u64(out, sql.catalog.size_bytes);
     row_free(&row);
     sql_dump_free(&sql);
     return status != ROW_BAD;

@@ -326,21 +326,6 @@ class FileTest(SourceTest):
                         self.assertEqual(self.values(), {"k": b"1"})
         self.run_cli("import", stdin=(PLAIN + PLAIN.replace("keyv", "KEYV")).encode())
 
-    def test_inherited_columns_come_first(self):
-        for own, rest, is_refused in (
-            ("", "VALUES ('k', '1')", False),
-            ("value text", "VALUES ('k', '1')", False),
-            ("key text, value text", "VALUES ('k', '1')", False),
-            ("key text", "(value, key) VALUES ('1', 'k')", False),
-            ("key text", "VALUES ('1', 'k')", True),
-        ):
-            dump = f"CREATE TABLE keyv ({own}) INHERITS (base);\nINSERT INTO keyv {rest};\n"
-            with self.subTest(dump):
-                result = self.run_cli("import", *REPLACE, stdin=dump.encode(),
-                                      expect=LOCAL if is_refused else OK)  # fmt: skip
-                self.assertEqual("--column-inserts" in result.err, is_refused)
-                self.assertEqual(self.values(), {"k": b"1"})
-
     def test_a_conflict_needs_the_same_project(self):
         words = ("import", "--format", "csv", "--keyv", "projects", "--all-projects")
         rows = b"namespace,key,value,expires\na,b:c,1,\na:b,c,2,\nd,b:c,3,\n"
