@@ -5,7 +5,7 @@
 #include "formats/table/sql_definition.h"
 #include "formats/table/sql_value.h"
 
-enum { SKIPPED_TABLE_NAMES_MAX = 5 };
+enum { SKIPPED_TABLE_NAMES_MAX = 5, SKIPPED_TABLE_NAME_BYTES_MAX = 256 };
 
 struct parser {
     struct sql_dump *dump;
@@ -133,7 +133,9 @@ static enum row_status skip_rows(struct parser *parser, const struct sql_name *n
         break;
     }
     if (dump->others.count < SKIPPED_TABLE_NAMES_MAX) {
-        key_set_add(&dump->others, buffer_slice(&name->table));
+        size_t size = name->table.size;
+        size = size < SKIPPED_TABLE_NAME_BYTES_MAX ? size : SKIPPED_TABLE_NAME_BYTES_MAX;
+        key_set_add(&dump->others, slice_make(name->table.data, size));
     }
     return ROW_OK;
 }

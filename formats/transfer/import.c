@@ -348,7 +348,21 @@ const char *importer_missing_marker(const struct importer *importer) {
     return sql_markers_missing(&importer->entries.table.sql.dialect.markers);
 }
 
+const struct key_set *importer_skipped_tables(const struct importer *importer) {
+    const struct sql_dump *dump = &importer->entries.table.sql;
+    return !dump->has_rows && dump->others.count > 0 ? &dump->others : NULL;
+}
+
 void importer_put_doubts(const struct importer *importer, struct buffer *out) {
+    const struct key_set *tables = importer_skipped_tables(importer);
+    if (tables != NULL) {
+        struct slice name;
+        json_open(out, "left_out_tables", '[');
+        for (size_t at = 0; key_set_next(tables, &at, &name);) {
+            json_put_message(out, NULL, name);
+        }
+        json_close(out, ']');
+    }
     if (importer_missing_marker(importer) != NULL) {
         json_put_bool(out, "may_be_truncated", true);
     }

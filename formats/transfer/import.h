@@ -152,6 +152,9 @@ void importer_use_stage(struct importer *importer, bool overdraws);
 struct import_tally importer_tally(const struct importer *importer);
 /* Returns the closing line that an SQL dump has been accepted without, or NULL. */
 const char *importer_missing_marker(const struct importer *importer);
+/* If the table of an SQL dump was empty, returns the first other tables that had rows, which may be
+ * its partitions. Otherwise, or if there are none, returns NULL. */
+const struct key_set *importer_skipped_tables(const struct importer *importer);
 /* Adds the checks that a finished import could not complete to an open JSON object. */
 void importer_put_doubts(const struct importer *importer, struct buffer *out);
 /* Returns NULL if the keys that were read may replace those of the project, and otherwise a phrase

@@ -413,7 +413,7 @@ int import_file_count_evictions(struct import_file *file) {
 /* --- the summary ------------------------------------------------------------------------------ */
 
 /* Appends the column names as a comma-separated list. */
-static void put_columns(const struct key_set *names, struct buffer *out) {
+static void put_names(const struct key_set *names, struct buffer *out) {
     struct slice name;
     for (size_t at = 0; key_set_next(names, &at, &name);) {
         buffer_put_text(out, out->size > 0 ? ", " : "");
@@ -424,7 +424,7 @@ static void put_columns(const struct key_set *names, struct buffer *out) {
 static void print_column_notes(const struct import_file *file) {
     const struct columns *columns = &file->importer.entries.table.columns;
     struct buffer names = {0};
-    put_columns(&columns->others, &names);
+    put_names(&columns->others, &names);
     if (names.size > 0) {
         cli_note(file->cli, "%s that were skipped: %.*s",
                  file->importer.entries.format == ENTRIES_TABLE ? "columns" : "fields",
@@ -442,7 +442,7 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     struct buffer names = {0};
     import_tally_put(&tally, &cli->out);
     importer_put_doubts(&file->importer, &cli->out);
-    put_columns(&file->importer.entries.table.columns.others, &names);
+    put_names(&file->importer.entries.table.columns.others, &names);
     if (names.size > 0) {
         json_put_name(&cli->out, "left_out_columns");
         buffer_printf(&cli->out, "[%.*s]", (int)names.size, (const char *)names.data);
@@ -462,6 +462,17 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
 static void print_doubts(const struct import_file *file) {
     const struct origins *origins = &file->importer.origins;
     const char *marker = importer_missing_marker(&file->importer);
+    const struct key_set *tables = importer_skipped_tables(&file->importer);
+    if (tables != NULL) {
+        struct buffer names = {0};
+        put_names(tables, &names);
+        cli_note(file->cli,
+                 "warning: the table %s has no rows, but rows of other tables were skipped, "
+                 "including %.*s; select one with --table, or use pg_dump "
+                 "--load-via-partition-root if they are its partitions",
+                 file->importer.entries.table.sql.table, (int)names.size, (const char *)names.data);
+        buffer_free(&names);
+    }
     if (marker != NULL) {
         cli_note(file->cli, "warning: %s ends without \"%s\", so it may be truncated", file->name,
                  marker);

@@ -1,9 +1,12 @@
 """An import of a PostgreSQL table with parents, children or partitions either stores exactly the
 table's rows, or says why it cannot."""
 
+import json
+
 from harness.case import asan
 from harness.cli import LOCAL, OK
 from harness.fixtures import pg_hierarchies as pg
+from harness.fixtures.api import Api
 from harness.fixtures.migration import ImportTest
 
 KEYV = "CREATE TABLE keyv (key text, value text);\n"
@@ -72,8 +75,23 @@ class HierarchyTest(ImportTest):
                         self.assertEqual(result.code, LOCAL, result)
                         self.assertFalse(must_be_imported(database, style, scope), result)
                         self.assertLessEqual(stored.items(), rows.items())
-                    elif scope != pg.DATA_ONLY:
+                    elif scope == pg.DATA_ONLY:
+                        self.assertIn("rows of other tables were skipped", result.err)
+                    else:
                         self.assertEqual(stored, rows)
+
+    def test_an_empty_table_beside_skipped_rows_is_reported(self):
+        api = Api(self.cluster[1])
+        for own, other, tables in (("", "k\t1\n", ["leaf"]), ("", "", None),
+                                   ("k\t1\n", "j\t2\n", None)):  # fmt: skip
+            dump = (f"COPY keyv (key, value) FROM stdin;\n{own}\\.\n"
+                    f"COPY leaf (key, value) FROM stdin;\n{other}\\.\n").encode()  # fmt: skip
+            with self.subTest(dump):
+                result = self.run_cli("import", "--json", stdin=dump)
+                self.assertEqual('"leaf"' in result.err, tables is not None, result)
+                answer = api.raw("POST", "/api/v1/import?project=default", dump)[2]
+                for report in (result.out, answer):
+                    self.assertEqual(json.loads(report).get("left_out_tables"), tables)
 
     def test_inherited_columns(self):
         keyv = '{"value":1}'
