@@ -2,9 +2,11 @@
 // at rest, then while leaders are killed.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import fs from 'node:fs';
 import http from 'node:http';
 import { createRequire } from 'node:module';
 import net from 'node:net';
+import os from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
@@ -192,6 +194,21 @@ test('a closing host answers the requests under way, and waits for no other conn
   assert.match(await text(single), /^HTTP\/1.1 200 OK.*^connection: close/ims);
   pipelined.write(`x${head}x`);
   assert.deepEqual((await text(pipelined)).match(/HTTP\/1.1 \d+/g), ['HTTP/1.1 200', 'HTTP/1.1 200']);
+  await closed;
+});
+
+test('a closing host sends the rest of a response to a slow client', { timeout: 60000 }, async (context) => {
+  const size = 32 * 1024 * 1024; // more than the buffers of the sockets hold
+  const functions = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-functions-'));
+  context.after(() => fs.rmSync(functions, { recursive: true }));
+  fs.writeFileSync(path.join(functions, 'large.js'), `module.exports = (req, res) => res.send('x'.repeat(${size}));`);
+  const closing = new Host({ connection: { nodes: seeds(), timeout: 20000 }, functions, blocked: 20000 });
+  context.after(() => closing.close());
+  const socket = net.connect(await closing.listen(0), '127.0.0.1');
+  socket.write(`GET /${projectName()}/large HTTP/1.1\r\nHost: a\r\n\r\n`);
+  await once(socket, 'readable'); // The host has ended the response, of which the client has read only the start.
+  const closed = closing.close(3600000);
+  assert.equal((await text(socket)).split('\r\n\r\n')[1].replace(/[^x]/g, '').length, size);
   await closed;
 });
 

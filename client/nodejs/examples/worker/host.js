@@ -10,6 +10,7 @@
 
 const fs = require('node:fs');
 const http = require('node:http');
+const net = require('node:net');
 const path = require('node:path');
 
 const { connect } = require('invoke-kv');
@@ -64,7 +65,7 @@ class Host {
   #projects = new Map();
   /** @type {Set<Promise<unknown>>} */
   #closing = new Set(); // the idle projects that are finishing their unawaited calls
-  /** @type {Map<import('node:net').Socket, number>} */
+  /** @type {Map<net.Socket, number>} */
   #connections = new Map(); // with the number of requests that are under way on each
   #options;
   #sweep;
@@ -94,7 +95,7 @@ class Host {
   }
 
   /**
-   * @param {import('node:net').Socket} socket
+   * @param {net.Socket} socket
    * @param {number} change
    */
   #countRequests(socket, change) {
@@ -105,8 +106,8 @@ class Host {
     }
   }
 
-  // server.close() ends neither a connection that has had no request yet, nor one that becomes idle later.
-  /** @param {import('node:net').Socket} socket */
+  // A closing host ends each connection once all of its responses are sent.
+  /** @param {net.Socket} socket */
   #endIfUnused(socket) {
     if (!this.server.listening && this.#connections.get(socket) === 0) {
       socket.destroy();
@@ -222,11 +223,13 @@ class Host {
   async close(patience = 0) {
     clearInterval(this.#sweep);
     setTimeout(() => this.server.closeAllConnections(), patience).unref();
-    const closed = new Promise((resolve) => this.server.close(resolve));
+    // The close() of http.Server would also destroy a connection whose response has ended but is not sent yet.
+    const closed = new Promise((resolve) => net.Server.prototype.close.call(this.server, resolve));
     for (const socket of this.#connections.keys()) {
       this.#endIfUnused(socket);
     }
     await closed;
+    this.server.close(); // This stops the server's timer for request timeouts.
     await Promise.all([...this.#closing, ...[...this.#projects.values()].map((project) => project.close())]);
     await (await this.#store?.catch(() => undefined))?.close();
   }
