@@ -14,6 +14,7 @@ interface Counted {
     bytes: number;
     torn?: number;
     left_out_columns?: string[];
+    left_out_tables?: string[];
     evicted_keys?: number;
     bytes_to_evict?: number;
     may_be_truncated?: boolean;
@@ -27,6 +28,11 @@ function Doubts({ counted }: { counted: Counted }): JSX.Element {
             {counted.may_be_truncated === true && (
                 <Notice tone="warning" title="The file may be truncated">
                     <p>The SQL dump lacks its closing line. Check that the number of keys is what you expect.</p>
+                </Notice>
+            )}
+            {counted.left_out_tables !== undefined && (
+                <Notice tone="warning" title="The table is empty">
+                    <p>The SQL dump has rows only in other tables, which are skipped: {counted.left_out_tables.join(", ")}</p>
                 </Notice>
             )}
             {counted.may_have_conflicts === true && (
