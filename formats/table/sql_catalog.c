@@ -168,7 +168,11 @@ void sql_catalog_find(const struct sql_catalog *catalog, const struct sql_name *
 
 void sql_catalog_find_wanted(const struct sql_catalog *catalog, const struct sql_name *name,
                              struct sql_columns *columns) {
-    const struct sql_table *table = find_table(catalog, name);
+    /* Only PostgreSQL folds unquoted names, and pg_dump quotes any that it would fold. */
+    struct sql_name as_written = *name;
+    as_written.is_quoted = true;
+    const struct sql_table *table = find_table(catalog, &as_written);
+    table = is_created(table) ? table : find_table(catalog, name);
     if (!is_created(table) && catalog->lacks_wanted) {
         columns->gap = SQL_DOUBT_LIMIT;
         return;
@@ -233,6 +237,10 @@ static void add_link(struct sql_catalog *catalog, const struct sql_name *parent_
 void sql_catalog_link(struct sql_catalog *catalog, const struct sql_name *parent,
                       const struct sql_name *child, enum sql_relation relation) {
     add_link(catalog, parent, child, (struct link){.relation = relation});
+}
+
+void sql_catalog_omit_links(struct sql_catalog *catalog) {
+    catalog->has_descendants = catalog->lacks_links = true;
 }
 
 void sql_catalog_attach(struct sql_catalog *catalog, const struct sql_name *parent,

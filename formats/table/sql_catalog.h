@@ -30,6 +30,8 @@ void sql_catalog_define(struct sql_catalog *catalog, const struct sql_name *name
  * hierarchy may arrive in any order. */
 void sql_catalog_link(struct sql_catalog *catalog, const struct sql_name *parent,
                       const struct sql_name *child, enum sql_relation relation);
+/* Records that links of unknown tables were left out. */
+void sql_catalog_omit_links(struct sql_catalog *catalog);
 /* Links a partition that was defined on its own, and so has its own order of columns. */
 void sql_catalog_attach(struct sql_catalog *catalog, const struct sql_name *parent,
                         const struct sql_name *partition);

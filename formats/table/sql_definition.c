@@ -2,11 +2,15 @@
 
 #include "formats/table/sql_unique.h"
 
-/* Skips past the next occurrence of a keyword in a complete statement. */
+/* Skips past the next occurrence of a keyword outside parentheses, in a complete statement. */
 static bool find_word(struct sql_text *text, const char *word) {
     unsigned ignored = 0;
-    while (!sql_accept_word(text, word)) {
-        if (sql_peek(text, 0) < 0 || sql_skip_token(text, &ignored) != ROW_OK) {
+    for (unsigned depth = 0; depth > 0 || !sql_accept_word(text, word);) {
+        sql_skip_space(text);
+        int c = sql_peek(text, 0);
+        depth += c == '(';
+        depth -= c == ')' && depth > 0;
+        if (c < 0 || sql_skip_token(text, &ignored) != ROW_OK) {
             return false;
         }
     }
@@ -63,22 +67,22 @@ static enum sql_relation find_parents(struct sql_text *text) {
     if (sql_accept_word(text, "PARTITION") && sql_accept_word(text, "OF")) {
         return SQL_PARTITION;
     }
-    while (find_word(text, "INHERITS")) { /* A column may have this name. */
-        if (sql_accept_char(text, '(')) {
-            return SQL_CHILD;
-        }
-    }
-    return SQL_UNRELATED;
+    return find_word(text, "INHERITS") && sql_accept_char(text, '(') ? SQL_CHILD : SQL_UNRELATED;
 }
 
 /* Reads the parents of a table, links it to them, and collects their columns. */
 static void read_parents(struct sql_text *text, const char *wanted, struct sql_catalog *catalog,
                          const struct sql_name *name, enum sql_relation relation,
                          struct sql_columns *inherited) {
-    /* Merging a parent's columns takes much longer than reading its name. */
-    enum { MERGED_PARENTS_MAX = 8 };
+    /* Linking a parent takes much longer than reading its name, and merging its columns even more.
+     */
+    enum { LINKED_PARENTS_MAX = 64, MERGED_PARENTS_MAX = 8 };
     bool has_parent = true;
     for (size_t i = 0; has_parent; i++) {
+        if (i == LINKED_PARENTS_MAX) {
+            sql_catalog_omit_links(catalog);
+            return;
+        }
         struct sql_name parent = {.table = {0}};
         struct sql_columns columns = {.bytea = 0};
         has_parent = sql_name_parse(text, wanted, &parent) == ROW_OK;

@@ -1,7 +1,8 @@
 #include "formats/table/sql_name.h"
 
-/* Each table name copies the current database and schema. No database permits such names. */
-enum { PLACE_BYTES_MAX = 1024 };
+/* Each table name copies the current database and schema, and is looked up once for each of the
+ * table's parents. No database needs longer names. */
+enum { PLACE_BYTES_MAX = 1024, NAME_BYTES_MAX = 2 * PLACE_BYTES_MAX };
 
 void sql_name_free(struct sql_name *name) {
     buffer_free(&name->database);
@@ -41,6 +42,9 @@ static enum row_status parse_table(struct sql_text *text, struct sql_name *name)
     if (!is_qualified && dialect->schema.size > 0) {
         name->before_path = name->database.size;
         add_qualifier(name, buffer_slice(&dialect->schema));
+    }
+    if (status == ROW_OK && name->database.size + name->table.size > NAME_BYTES_MAX) {
+        return sql_fail(text, "the name of a table is too long");
     }
     return status;
 }

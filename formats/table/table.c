@@ -441,6 +441,9 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
     enum error_code code = ERROR_NONE;
     *found = false;
     while (code == ERROR_NONE && !*found) {
+        if (window->yield != NULL) { /* The window can hold megabytes of statements without rows. */
+            window->yield();
+        }
         window_consume(window, table->used);
         table->used = 0;
         skip_blanks(table, window);

@@ -123,6 +123,14 @@ class HierarchyTest(ImportTest):
             (inheriting("value text") + LISTED % "\\x31", b"\\x31"),
         ))  # fmt: skip
 
+    def test_other_dialects_keep_their_own_rules(self):
+        self.check((
+            (KEYV + 'DROP TABLE keyv;\nCREATE TABLE "Keyv" (value, key);\n' +
+             SWAPPED.replace("keyv", "Keyv"), b"1"),
+            ("CREATE TABLE keyv (key text, value text, p int REFERENCES inherits(id));\n" +
+             ROW.replace(")", ", 7)"), b"1"),
+        ))  # fmt: skip
+
     def test_the_advice_fits_the_kind_of_descendant(self):
         row = ROW.replace("keyv", "sub")
         self.check((
@@ -155,4 +163,11 @@ class HierarchyTest(ImportTest):
             (twins + reversed_keyv + LISTED % "1", b"1"),
             (f"CREATE TABLE base (value text, key text);\n"
              f"CREATE TABLE keyv () INHERITS ({'base, ' * 100_000}base);\n" + SWAPPED, b"1"),
+            (KEYV + f"CREATE TABLE t0 () INHERITS ({'base, ' * 100}keyv);\n" + other_row,
+             "too many partitions"),
+            # Either of these would take hours if each parent cost as much as its child's name.
+            (KEYV + f"CREATE TABLE {'t' * 2_000_000} () INHERITS ({'b,' * 500_000}b);\n" + ROW, b"1"),
+            (KEYV + f"CREATE TABLE {'s.' * 1_000_000}t () INHERITS ({'b,' * 500_000}b);\n" + ROW,
+             b"1"),
+            (KEYV + ROW.replace("keyv", "t" * 3000), "the name of a table is too long"),
         ))  # fmt: skip
