@@ -7,7 +7,6 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "os/clock.h"
 
 /* The size of the catalog up to which each kind of entry is admitted. Other tables thus cannot
  * displace the links, and neither can displace the wanted table. */
@@ -78,7 +77,7 @@ static struct sql_table *add_table(struct sql_catalog *catalog, const struct sql
                                    size_t limit_bytes) {
     /* The seed is random so that the author of a file cannot make its names collide. */
     if (catalog->tables.count == 0 && getentropy(&catalog->seed, sizeof catalog->seed) != 0) {
-        catalog->seed = clock_monotonic_ns();
+        catalog->seed = (uintptr_t)catalog;
     }
     struct sql_table *table = find_table(catalog, name);
     if (table != NULL) {

@@ -166,7 +166,8 @@ class HierarchyTest(ImportTest):
             (KEYV + f"CREATE TABLE t0 () INHERITS ({'base, ' * 100}keyv);\n" + other_row,
              "too many partitions"),
             # Either of these would take hours if each parent cost as much as its child's name.
-            (KEYV + f"CREATE TABLE {'t' * 2_000_000} () INHERITS ({'b,' * 500_000}b);\n" + ROW, b"1"),
+            (KEYV + f"CREATE TABLE {'t' * 2_000_000} () INHERITS ({'b,' * 500_000}b);\n" + ROW,
+             b"1"),
             (KEYV + f"CREATE TABLE {'s.' * 1_000_000}t () INHERITS ({'b,' * 500_000}b);\n" + ROW,
              b"1"),
             (KEYV + ROW.replace("keyv", "t" * 3000), "the name of a table is too long"),
