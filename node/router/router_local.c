@@ -29,12 +29,14 @@ static bool contact_is_applied(const struct route *route) {
 }
 
 /* The conversion has to happen in the contact's term, because a later leader's clock may jump
- * ahead. */
+ * ahead. The leader's own time is the limit, because a follower's estimate may still come from an
+ * earlier leader whose clock was ahead. */
 static void note_fresh_time(struct route *route) {
     uint64_t time_ms = shard_time_ms(route->shard);
     uint64_t age_ms = router_now(route->router) - route->local.fresh_ms;
-    if (shard_knows_time(route->shard) && time_ms > age_ms) {
-        route->local.fresh_time_ms = time_ms - age_ms;
+    uint64_t max_ms = route->local.pending_contact.time_max_ms;
+    if (shard_knows_time(route->shard) && time_ms > age_ms && max_ms > 0) {
+        route->local.fresh_time_ms = time_ms - age_ms < max_ms ? time_ms - age_ms : max_ms;
     }
 }
 

@@ -317,6 +317,8 @@ bool group_leader_is_silent(const struct group *group, uint64_t now_ms);
 struct group_contact {
     uint64_t at_ms;  /* the latest time at which the current leader is known to have had a quorum */
     uint64_t commit; /* the commit index at that time, or a later one */
+    /* The leader's cluster time was at most this then. It is 0 if the leader had none yet. */
+    uint64_t time_max_ms;
 };
 /* Returns false if no round trip has confirmed the current term's leader yet. */
 bool group_contact(const struct group *group, struct group_contact *contact);

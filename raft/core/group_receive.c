@@ -76,13 +76,14 @@ static uint64_t earliest_send_ms(const struct group *group, uint64_t heard_ms) {
     return is_own ? heard_ms : 0;
 }
 
-static void note_freshness(struct group *group, uint64_t commit, uint64_t since_ms) {
+static void note_freshness(struct group *group, const struct raft_wire *wire, uint64_t since_ms) {
     bool is_older = group->contact_noted_term == group->contact_term &&
                     since_ms < group->contact.at_ms; /* priorities can reorder messages */
     if (since_ms == 0 || is_older) {
         return;
     }
-    group->contact = (struct group_contact){.at_ms = since_ms, .commit = commit};
+    group->contact = (struct group_contact){
+        .at_ms = since_ms, .commit = wire->append.commit, .time_max_ms = wire->append.time_ms};
     group->contact_noted_term = group->contact_term;
 }
 
@@ -144,7 +145,7 @@ static void note_leader_contact(struct group *group, uint64_t from, const struct
     }
     group->contact_ms = group->now_ms;
     uint64_t since_ms = earliest_send_ms(group, wire->append.heard_ms);
-    note_freshness(group, wire->append.commit, since_ms);
+    note_freshness(group, wire, since_ms);
     measure_apply_lag(group, wire->append.commit);
     if (time_ms > 0) {
         struct group_clock clock = {.time_ms = time_ms,

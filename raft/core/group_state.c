@@ -133,6 +133,7 @@ bool group_contact(const struct group *group, struct group_contact *contact) {
     case GROUP_LEADER:
         contact->at_ms = group_quorum_acked_ms(group);
         contact->commit = raft_commit_index(&group->raft);
+        contact->time_max_ms = UINT64_MAX;
         return contact->at_ms > 0;
     case GROUP_FOLLOWER:
         *contact = group->contact;

@@ -598,6 +598,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/time_leaps", "node/backup/archive.c",
         "router_fresh_time_ms(archive->router, shard)",
         "shard_time_ms(shards_get(archive->shards, shard))"),
+    "covers-its-own-time": (
+        "a follower reports a time to the archiver that its new leader has not reached",
+        "scenario/commits_before_it_knows", "node/router/router_local.c",
+        "max_ms = route->local.pending_contact.time_max_ms;", "max_ms = UINT64_MAX;"),
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
         "integration/ends_early", "client/cli/backup/command_archive.c",

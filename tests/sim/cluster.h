@@ -121,6 +121,8 @@ uint64_t invariants_checked(void);
 
 /* covered.c: called after each iteration of a node's loop. */
 void check_archive_coverage(const struct node *node);
+/* Records a time that a leader has sent, because it may crash before the end of its iteration. */
+void covered_note_leader_time(unsigned shard, uint64_t time_ms);
 
 /* origins.c: called once for each committed entry that contains commands. */
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry);

@@ -15,6 +15,7 @@ struct acknowledged {
     uint64_t *at_ms; /* by index; 0: not seen */
     uint64_t n;
     uint64_t committed;
+    uint64_t leader_time_ms; /* the latest time that any leader's open clock has shown */
 };
 
 static struct acknowledged shards[SIM_SHARDS];
@@ -32,13 +33,23 @@ static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t
     }
 }
 
+void covered_note_leader_time(unsigned shard, uint64_t time_ms) {
+    if (time_ms > shards[shard].leader_time_ms) {
+        shards[shard].leader_time_ms = time_ms;
+    }
+}
+
 /* The first node to see a commit is the leader. */
 static void note_commits(const struct server *server) {
     for (unsigned k = 0; k < shards_count(server->shards); k++) {
+        const struct shard *replica = shards_get(server->shards, k);
+        if (shards_is_leader(server->shards, k) && shard_knows_time(replica)) {
+            covered_note_leader_time(k, shard_time_ms(replica));
+        }
         uint64_t commit = group_commit_index(shards_group(server->shards, k));
         if (commit > shards[k].committed) {
             struct group_clock clock;
-            shard_clock(shards_get(server->shards, k), &clock);
+            shard_clock(replica, &clock);
             /* A leader that has just started commits before it knows the time. */
             note_committed(&shards[k], commit, clock.anchored ? clock.time_ms : UINT64_MAX);
         }
@@ -50,6 +61,10 @@ static void check_covered_time(const struct node *node, unsigned k, uint64_t las
     const struct acknowledged *shard = &shards[k];
     if (covered_ms > 0) {
         cover("moments covered for an archive");
+    }
+    if (covered_ms > shard->leader_time_ms) {
+        sim_fail("COVERED shard %u: node %u covers a time that no leader has reached, by %llu ms",
+                 k, node->id, (unsigned long long)(covered_ms - shard->leader_time_ms));
     }
     if (last < shard->committed && shard->at_ms[last + 1] < covered_ms) {
         sim_fail("COVERED shard %u: node %u has entries up to %llu, and covers %llu ms more than "

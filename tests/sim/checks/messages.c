@@ -75,6 +75,9 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
     last_sent[node->id] = wire;
     note_probe(node, to, message->group, &wire);
     check_ack_is_durable(node, message->group, &wire);
+    if (wire.kind == PEER_MESSAGE_APPEND) {
+        covered_note_leader_time(message->group, wire.append.time_ms);
+    }
     bool votes = false;
     uint64_t voted_for = 0;
     if (wire.kind == PEER_MESSAGE_VOTE) {

@@ -289,6 +289,35 @@ SCENARIO(time_leaps_while_a_node_is_away) {
     settle_cluster();
 }
 
+static bool is_probe_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_PROBE_ACK;
+}
+
+/* A new leader commits its first entry before it opens its clock, which may then be behind that of
+ * a follower. The follower must not report its own time to an archiver, which covered.c checks. */
+SCENARIO(a_leader_commits_before_it_knows_the_time) {
+    bootstrap_cluster(three);
+    settle_levels();
+    struct node *old = leader_of(0);
+    conn_send(conn_open(old->id), "SET key value");
+    uint64_t last = group_last_index(group_of(old, 0));
+    UNTIL(group_last_index(group_of(other_node(old->id, 0), 0)) > last);
+    lose_messages(is_probe_reply);
+    node_kill(old, true); /* Its successor inherits an entry that may not be committed. */
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != old->id);
+    struct node *leader = cluster_node(cluster_leader(0));
+    struct node *follower = other_node(old->id, leader->id);
+    shard_of(follower)->clock.base_ms += 5000;
+    run_for_ms(1000);
+    EXPECT(!shard_knows_time(shard_of(leader)));
+    EXPECT(shard_of(follower)->state.applied_term == group_term(group_of(leader, 0)));
+    lose_messages(NULL);
+    node_start(old);
+    settle_cluster();
+}
+
 /* --- slewing ---------------------------------------------------------------------------------- */
 
 static long lag_ms_of(struct node *node) {
