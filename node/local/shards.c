@@ -169,15 +169,19 @@ static enum error_code add_shard_of_file(void *data, const char *path, struct er
     return ERROR_NONE;
 }
 
+enum error_code shards_find_files(const struct shards *shards, struct shard_set *with_files,
+                                  struct error *error) {
+    return files_visit(shards->local->config->data_dir, shard_prefix, add_shard_of_file, with_files,
+                       error);
+}
+
 /* With many shards, those that are not stored here get neither files nor descriptors. */
 static enum error_code open_workers(struct shards *shards, const struct machine_options *options,
                                     struct error *error) {
     const struct config *config = shards->local->config;
     struct shard_set with_files = {0};
     bool are_many = config->shards > LIMIT_FEW_SHARDS;
-    enum error_code code = are_many ? files_visit(config->data_dir, shard_prefix, add_shard_of_file,
-                                                  &with_files, error)
-                                    : ERROR_NONE;
+    enum error_code code = are_many ? shards_find_files(shards, &with_files, error) : ERROR_NONE;
     return code != ERROR_NONE
                ? code
                : workers_open(&shards->workers, shards->local->loop, config->workers, options,

@@ -38,6 +38,9 @@ struct replay_budget *shards_replay(struct shards *shards);
 struct slot_map *shards_slots(struct shards *shards);
 /* The path of a shard's database, which need not exist. */
 struct local_path shards_path(const struct shards *shards, unsigned shard);
+/* Adds each shard that has a file in the data directory, even if it is not in the table. */
+enum error_code shards_find_files(const struct shards *shards, struct shard_set *with_files,
+                                  struct error *error);
 /* Distinguishes this process's operations in the log from those of every other process with this
  * node id, even if the boot counter was lost with the disk. */
 uint64_t shards_process_tag(const struct shards *shards);

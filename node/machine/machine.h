@@ -220,7 +220,8 @@ enum error_code machine_remove(const struct machine_options *options, const char
 
 /* Returns the splits that this shard knows of: its own and all earlier ones. */
 const struct slot_map *machine_slots(const struct machine *machine);
-/* Reads the splits of a snapshot, whose data files may be absent. The caller frees `slots`. */
+/* Reads the splits of a snapshot or a closed shard, whose data files may be absent. The caller
+ * frees `slots`. */
 enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
                                    struct error *error);
 /* These detect a SPLIT batch and decode its list of splits, which ends with the new one. The caller
@@ -244,6 +245,8 @@ char *machine_pending_child_path(const char *path);
 enum error_code machine_install_child(const char *path, struct error *error);
 /* Removes the child's initial state, even if it is incomplete. */
 enum error_code machine_remove_pending_child(const char *path, struct error *error);
+/* Removes the closed child, whether it is pending or installed. */
+enum error_code machine_remove_child(const char *path, struct error *error);
 
 /* Prepares the closed database at `options->path` to bootstrap a new cluster. It gets the cluster
  * name and shard number of `options`, and the Raft configuration `config`. On success the change is

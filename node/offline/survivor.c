@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "node/machine/persist/recovery.h"
+#include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/process/release.h"
 #include "node/worker/quarantine_dir.h"
@@ -304,6 +305,21 @@ static enum error_code install_pending_child(struct recovery_scan *all, unsigned
     return code;
 }
 
+/* A node can store a child before its log has the split or any entry of the child. The recovery
+ * continues without that split, and a later one must not mistake the files for its own child. */
+static enum error_code remove_abandoned_children(const struct recovery_scan *all,
+                                                 struct error *error) {
+    char path[PATH_SIZE];
+    enum error_code code = ERROR_NONE;
+    unsigned end = offline_count_shards(all->survivor->config->data_dir, all->n_shards);
+    for (unsigned child = all->n_shards; child < end && code == ERROR_NONE; child++) {
+        path_of(all, child, path);
+        printf("shard %u: removed, because its split is not in this node's log\n", child);
+        code = machine_remove_child(path, error);
+    }
+    return code;
+}
+
 enum error_code survivor_prepare_shards(const struct survivor *survivor,
                                         struct restore_floor *floor, struct error *error) {
     struct recovery_scan *all = mem_zalloc(1, sizeof *all);
@@ -320,6 +336,7 @@ enum error_code survivor_prepare_shards(const struct survivor *survivor,
         code = code == ERROR_NONE && all->found_shard[i].apply_to > 0 ? make_children(all, i, error)
                                                                       : code;
     }
+    code = code == ERROR_NONE ? remove_abandoned_children(all, error) : code;
     slot_map_free(&all->slots);
     mem_free(all);
     return code;

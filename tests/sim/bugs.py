@@ -598,6 +598,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/time_leaps", "node/backup/archive.c",
         "router_fresh_time_ms(archive->router, shard)",
         "shard_time_ms(shards_get(archive->shards, shard))"),
+    "stored-child-is-ignored": (
+        "a recovery ignores a child whose split its node has forgotten",
+        "scenario/forgotten_child", "node/cluster/recovery/stored_children.c",
+        "            splitter_learn(splitter, &stored);\n", "            (void)splitter;\n"),
+    "abandoned-child-stays": (
+        "an offline recovery keeps the child of a split that it abandons",
+        "scenario/forgotten_split", "node/offline/survivor.c",
+        "        code = machine_remove_child(path, error);\n", "        (void)error;\n"),
     "covers-its-own-time": (
         "a follower reports a time to the archiver that its new leader has not reached",
         "scenario/commits_before_it_knows", "node/router/router_local.c",

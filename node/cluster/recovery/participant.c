@@ -7,6 +7,7 @@
 #include "node/cluster/join/restore_base.h"
 #include "node/cluster/recovery/executor.h"
 #include "node/cluster/recovery/log_scanner.h"
+#include "node/cluster/recovery/stored_children.h"
 #include "node/cluster/recovery/verifier.h"
 #include "node/disk/removal.h"
 #include "node/machine/codec/project_name.h"
@@ -251,6 +252,9 @@ struct inventory *participant_answer(struct participant *participant, const stru
     bool can_explain = fences_lack_space(participant->fences);
     if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
         return NULL;
+    }
+    if (survey->kind < SURVEY_RECOVER && participant_has_data(participant)) {
+        stored_children_learn(participant->local, participant->shards, participant->splitter);
     }
     /* The coordinator repeats the survey, and makes no plan until this node has answered. */
     if (survey->kind < SURVEY_RECOVER && participant_has_data(participant) &&

@@ -156,11 +156,20 @@ enum error_code machine_remove_pending_child(const char *path, struct error *err
     return code;
 }
 
-enum error_code machine_install_child(const char *path, struct error *error) {
-    char *pending = files_path_with_suffix(path, pending_suffix);
+static enum error_code remove_installed(const char *path, struct error *error) {
     enum error_code code = files_remove(path, "", error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
-    code = code == ERROR_NONE ? files_remove_all(path, "-", error) : code;
+    return code == ERROR_NONE ? files_remove_all(path, "-", error) : code;
+}
+
+enum error_code machine_remove_child(const char *path, struct error *error) {
+    enum error_code code = machine_remove_pending_child(path, error);
+    return code == ERROR_NONE ? remove_installed(path, error) : code;
+}
+
+enum error_code machine_install_child(const char *path, struct error *error) {
+    char *pending = files_path_with_suffix(path, pending_suffix);
+    enum error_code code = remove_installed(path, error);
     code = code == ERROR_NONE ? lsm_share_files(pending, path, error) : code;
     code = code == ERROR_NONE ? files_rename(pending, path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;

@@ -458,6 +458,28 @@ enum error_code machine_open_to_read(struct machine **machine,
     return code;
 }
 
+/* Until its first flush, a child has its parent's list, and its own split in a separate record. */
+static enum error_code load_pending_split(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    struct slot_map listed;
+    bool found;
+    enum error_code code =
+        tables_step_optional(tables, "birth", STATEMENT_PENDING_SPLIT_GET, &found, error);
+    if (code != ERROR_NONE || !found) {
+        return code;
+    }
+    if (machine_read_split(tables_bytes(tables, STATEMENT_PENDING_SPLIT_GET, 2), &listed)) {
+        if (listed.n_splits > 0) {
+            listed.splits[listed.n_splits - 1].index =
+                tables_u64(tables, STATEMENT_PENDING_SPLIT_GET, 0);
+        }
+        slot_map_free(&machine->catalog.slots);
+        machine->catalog.slots = listed;
+    }
+    tables_reset(tables, STATEMENT_PENDING_SPLIT_GET);
+    return ERROR_NONE;
+}
+
 enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
                                    struct error *error) {
     struct machine *machine = machine_new(options);
@@ -465,6 +487,7 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
         tables_open_to_read(&machine->tables, options->path, machine->executor.level_max, error);
     code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
     code = code == ERROR_NONE ? load_splits(machine, error) : code;
+    code = code == ERROR_NONE ? load_pending_split(machine, error) : code;
     *slots = machine->catalog.slots;
     machine->catalog.slots = (struct slot_map){0};
     machine_free(machine);

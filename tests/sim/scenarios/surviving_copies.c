@@ -6,6 +6,7 @@
 #include "node/machine/persist/recovery.h"
 #include "node/process/release.h"
 #include "node/server/server_internal.h"
+#include "tests/sim/faults/disaster.h"
 #include "tests/sim/faults/held.h"
 #include "tests/sim/faults/quorum_loss.h"
 #include "tests/sim/faults/upgrades.h"
@@ -439,4 +440,97 @@ SCENARIO(a_recovery_refuses_the_unapplied_log_of_an_older_release) {
     EXPECT(has(loss_plan(4), "node 1 has the best copy of shard 0, but its older release"));
     upgrade(1);
     EXPECT(has(loss_plan(4), "source, replica, node, 1"));
+}
+
+/* --- a child whose split the survivor has forgotten ------------------------------------------- */
+
+/* Gives node 1 the files of node 2 that begin with `prefix`, under another prefix. */
+static void copy_files(const char *prefix, const char *new_prefix) {
+    const struct disk *from = cluster_node(2)->host->disk;
+    struct disk *to = cluster_node(1)->host->disk;
+    for (size_t i = 0; i < from->names.n; i++) {
+        const struct disk_name *name = &from->names.items[i];
+        char path[DISK_PATH_SIZE];
+        struct inode *copy;
+        if (!text_starts_with(name->path, prefix)) {
+            continue;
+        }
+        snprintf(path, sizeof path, "%s%s", new_prefix, name->path + strlen(prefix));
+        EXPECT(disk_create(to, path, false, &copy) == 0);
+        EXPECT(disk_resize(to, copy, name->inode->size) == 0);
+        uint64_t size =
+            name->inode->size < name->inode->capacity ? name->inode->size : name->inode->capacity;
+        for (uint64_t at = 0; at < size;) {
+            at += (uint64_t)disk_write(to, copy, name->inode->data + at, size - at, at);
+        }
+        EXPECT(disk_sync(to, copy) == 0);
+    }
+    EXPECT(disk_sync_dir(to, "/data") == 0);
+}
+
+/* The next split must start from the recovered data. */
+static void expect_values_after_a_split(unsigned child) {
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        expect_value(i, "SET key recovered", "OK");
+    }
+    UNTIL(strtoul(call_node(1, "CLUSTER SPLIT 1"), NULL, 10) == child);
+    run_for_ms(3000);
+    EXPECT(shards_count(cluster_node(1)->server->shards) == child + 1);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        expect_value(i, "GET key", "recovered");
+    }
+}
+
+/* A node can create a child before its own log has synced the SPLIT, and then lose power. The bits
+ * of the seed select whether the child was still pending, and the kind of recovery. */
+SCENARIO_SEEDS(a_recovery_leaves_no_child_of_a_forgotten_split, 4) {
+    start(3, 2);
+    struct node *survivor = cluster_node(1);
+    write_everywhere("SET key old");
+    node_kill(survivor, false);
+    split(1, 2);
+    loss_kill(NODES_2_3);
+    copy_files("/data/shard-2.db",
+               scenario_seed() & 1 ? "/data/shard-2.db.born" : "/data/shard-2.db");
+    if (scenario_seed() & 2) {
+        node_start(survivor);
+        loss_recover(0);
+        EXPECT(slot_map_shards(slots_of(1)) == 3);
+        loss_replace();
+        expect_values_after_a_split(3);
+        return;
+    }
+    for (unsigned id = 2; id <= 3; id++) {
+        cluster_node(id)->listed = cluster_node(id)->member = false;
+    }
+    node_configure(survivor);
+    disaster_recover_in_place(survivor, kernel_random(UINT64_MAX));
+    (void)leader_of(1);
+    expect_values_after_a_split(2);
+}
+
+static bool hides_all_but_the_child(unsigned from, unsigned to,
+                                    const struct peer_message *message) {
+    (void)from;
+    return to == 1 && message->type == PEER_MESSAGE_APPEND && message->group < 2;
+}
+
+/* Node 1 hears of the split only from its peers, and replicates only the child. */
+SCENARIO(a_recovery_keeps_the_writes_of_a_forgotten_child) {
+    start(3, 2);
+    write_everywhere("SET key old");
+    lose_messages(hides_all_but_the_child);
+    split(1, 2);
+    UNTIL(shards_count(cluster_node(1)->server->shards) == 3 &&
+          shards_get(cluster_node(1)->server->shards, 2)->state.applied_index > 0);
+    write_everywhere("SET key new");
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    node_kill(cluster_node(1), false);
+    node_start(cluster_node(1));
+    loss_recover(0);
+    EXPECT(slot_map_shards(slots_of(1)) == 3);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        expect_value(i, "GET key", shard_of_project(1, i) == 2 ? "new" : "old");
+    }
 }
