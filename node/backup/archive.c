@@ -225,7 +225,7 @@ static uint64_t leader_uncertainty_ms(const struct archive *archive, unsigned sh
 
 /* A restore from this node's copy of the shard's log reaches at least this close to `now_ms`. */
 static uint64_t age_ms(const struct archive *archive, unsigned shard, uint64_t now_ms) {
-    uint64_t fresh_ms = router_fresh_ms(archive->router, shard);
+    uint64_t fresh_ms = router_fresh_time_at_ms(archive->router, shard);
     return now_ms - (fresh_ms > 0 ? fresh_ms : archive->local->started_ms) +
            leader_uncertainty_ms(archive, shard) + RESTORE_SLACK_MS;
 }

@@ -597,6 +597,10 @@ uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
     return router->routes[shard].local.fresh_time_ms;
 }
 
+uint64_t router_fresh_time_at_ms(const struct router *router, unsigned shard) {
+    return router->routes[shard].local.fresh_time_at_ms;
+}
+
 uint64_t router_leader_ops(const struct router *router, unsigned shard) {
     return router_route(router, shard, false)->lead.n_ops +
            router_route(router, shard, true)->lead.n_ops;

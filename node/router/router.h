@@ -135,8 +135,10 @@ const uint64_t *router_waited_ms(const struct router *router);
 /* Returns the latest monotonic time at which the local replica was up to date, or 0 if that is
  * unknown. */
 uint64_t router_fresh_ms(const struct router *router, unsigned shard);
-/* Returns the same moment in cluster time. */
+/* These return the latest such moment whose cluster time is known, in that time and in local time.
+ */
 uint64_t router_fresh_time_ms(const struct router *router, unsigned shard);
+uint64_t router_fresh_time_at_ms(const struct router *router, unsigned shard);
 
 /* Whether the local replica has a state to read. It has none before the node has joined the
  * cluster, or while it installs a snapshot. */

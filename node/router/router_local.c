@@ -37,6 +37,7 @@ static void note_fresh_time(struct route *route) {
     uint64_t max_ms = route->local.pending_contact.time_max_ms;
     if (shard_knows_time(route->shard) && time_ms > age_ms && max_ms > 0) {
         route->local.fresh_time_ms = time_ms - age_ms < max_ms ? time_ms - age_ms : max_ms;
+        route->local.fresh_time_at_ms = route->local.fresh_ms;
     }
 }
 

@@ -9,12 +9,13 @@ struct route;
 
 /* Session and eventual reads. */
 struct route_local {
-    struct list_node reads; /* reads that wait for their index or for the previous job */
-    bool has_job;           /* A job is running. There is at most one, to keep reads in order. */
-    uint64_t fresh_ms;      /* see router_fresh_ms() */
-    uint64_t fresh_time_ms; /* see router_fresh_time_ms() */
-    uint64_t seen_index;    /* the highest index that a session read has seen */
-    uint64_t floor;         /* the index that a replica needs before it takes over session reads */
+    struct list_node reads;    /* reads that wait for their index or for the previous job */
+    bool has_job;              /* A job is running. There is at most one, to keep reads in order. */
+    uint64_t fresh_ms;         /* see router_fresh_ms() */
+    uint64_t fresh_time_ms;    /* see router_fresh_time_ms() */
+    uint64_t fresh_time_at_ms; /* see router_fresh_time_at_ms() */
+    uint64_t seen_index;       /* the highest index that a session read has seen */
+    uint64_t floor; /* the index that a replica needs before it takes over session reads */
     struct group_contact pending_contact; /* becomes `fresh_ms` once its index is applied */
 };
 

@@ -260,6 +260,7 @@ void router_on_replica_removed(struct router *router, unsigned shard) {
     router_route(router, shard, true)->applied = route->applied;
     route->local.fresh_ms = 0;
     route->local.fresh_time_ms = 0;
+    route->local.fresh_time_at_ms = 0;
     route->local.pending_contact.at_ms = 0;
     outcomes_restart(router->outcomes, shard, route->applied);
 }

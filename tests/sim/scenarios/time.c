@@ -312,6 +312,8 @@ SCENARIO(a_leader_commits_before_it_knows_the_time) {
     shard_of(follower)->clock.base_ms += 5000;
     run_for_ms(1000);
     EXPECT(!shard_knows_time(shard_of(leader)));
+    const struct router *router = follower->server->router;
+    EXPECT(router_fresh_time_at_ms(router, 0) + 500 < router_fresh_ms(router, 0));
     EXPECT(shard_of(follower)->state.applied_term == group_term(group_of(leader, 0)));
     lose_messages(NULL);
     node_start(old);
