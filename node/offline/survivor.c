@@ -5,7 +5,6 @@
 
 #include "base/mem.h"
 #include "node/machine/persist/recovery.h"
-#include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/process/release.h"
 #include "node/worker/quarantine_dir.h"
@@ -310,12 +309,14 @@ static enum error_code install_pending_child(struct recovery_scan *all, unsigned
 static enum error_code remove_abandoned_children(const struct recovery_scan *all,
                                                  struct error *error) {
     char path[PATH_SIZE];
+    const struct machine_options options = {.path = path};
     enum error_code code = ERROR_NONE;
-    unsigned end = offline_count_shards(all->survivor->config->data_dir, all->n_shards);
-    for (unsigned child = all->n_shards; child < end && code == ERROR_NONE; child++) {
+    for (unsigned child = all->n_shards; child < LIMIT_SHARDS && code == ERROR_NONE; child++) {
         path_of(all, child, path);
-        printf("shard %u: removed, because its split is not in this node's log\n", child);
-        code = machine_remove_child(path, error);
+        if (machine_exists(&options) || machine_has_pending_child(path)) {
+            printf("shard %u: removed, because its split is not in this node's log\n", child);
+            code = machine_remove_child(path, error);
+        }
     }
     return code;
 }

@@ -605,7 +605,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "abandoned-child-stays": (
         "an offline recovery keeps the child of a split that it abandons",
         "scenario/forgotten_split", "node/offline/survivor.c",
-        "        code = machine_remove_child(path, error);\n", "        (void)error;\n"),
+        "code = machine_remove_child(path, error);", "(void)error;"),
     "covers-its-own-time": (
         "a follower reports a time to the archiver that its new leader has not reached",
         "scenario/commits_before_it_knows", "node/router/router_local.c",
