@@ -11,6 +11,7 @@ enum {
     BLOCK_BYTES_MIN = 512,
     BLOCKS_PER_PROJECT = 8,         /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
     BYTES_PER_EVICTED_COLUMN = 256, /* bytes of history per column of history->forgotten */
+    EVENT_OVERHEAD = 16,            /* enough for the records of a typical event, without its key */
     ALLOCATION_OVERHEAD = 16        /* the approximate overhead of one allocation */
 };
 
@@ -215,6 +216,10 @@ struct feed_block *feed_history_add(struct feed_history *history, struct feed_pr
     struct feed_block *block = open_block(history, project);
     size_t before = block_cost(block);
     ASSERT(event->index >= block->last_index);
+    if (block->bytes.capacity == 0) { /* Many projects have only one recent event. */
+        block->bytes.capacity = EVENT_OVERHEAD + event->key.size;
+        block->bytes.data = mem_alloc(block->bytes.capacity);
+    }
     *at = (struct machine_event_cursor){.offset = block->bytes.size, .index = block->last_index};
     machine_event_copy(&block->bytes, event, event->index != block->last_index);
     block->last_index = event->index;
