@@ -144,6 +144,10 @@ static bool is_created(const struct sql_table *table) {
     return table != NULL && table->is_created;
 }
 
+static bool has_same_order(const struct sql_table *a, const struct sql_table *b) {
+    return slice_equal(buffer_slice(&a->column_names), buffer_slice(&b->column_names));
+}
+
 static void load_columns(const struct sql_table *table, struct sql_columns *columns) {
     struct reader reader = reader_make(buffer_slice(&table->column_names));
     while (!reader_done(&reader)) {
@@ -167,11 +171,17 @@ void sql_catalog_find(const struct sql_catalog *catalog, const struct sql_name *
 
 void sql_catalog_find_wanted(const struct sql_catalog *catalog, const struct sql_name *name,
                              struct sql_columns *columns) {
-    /* Only PostgreSQL folds unquoted names, and pg_dump quotes any that it would fold. */
+    /* Only PostgreSQL folds unquoted names, and a script does not always reveal its dialect. */
     struct sql_name as_written = *name;
     as_written.is_quoted = true;
-    const struct sql_table *table = find_table(catalog, &as_written);
-    table = is_created(table) ? table : find_table(catalog, name);
+    const struct sql_table *table = find_table(catalog, name);
+    const struct sql_table *other = find_table(catalog, &as_written);
+    if (is_created(table) && is_created(other) &&
+        (!has_same_order(table, other) || table->bytea != other->bytea)) {
+        columns->gap = SQL_DOUBT_CASE;
+        return;
+    }
+    table = is_created(table) ? table : other;
     if (!is_created(table) && catalog->lacks_wanted) {
         columns->gap = SQL_DOUBT_LIMIT;
         return;
@@ -246,9 +256,8 @@ void sql_catalog_attach(struct sql_catalog *catalog, const struct sql_name *pare
                         const struct sql_name *partition) {
     const struct sql_table *a = find_table(catalog, parent);
     const struct sql_table *b = find_table(catalog, partition);
-    bool may_reorder = is_created(a) && is_created(b) ? !slice_equal(buffer_slice(&a->column_names),
-                                                                     buffer_slice(&b->column_names))
-                                                      : catalog->lacks_definitions;
+    bool may_reorder =
+        is_created(a) && is_created(b) ? !has_same_order(a, b) : catalog->lacks_definitions;
     add_link(catalog, parent, partition,
              (struct link){.relation = SQL_PARTITION, .may_reorder = may_reorder});
 }

@@ -8,7 +8,8 @@ const char *sql_doubt_text(enum sql_doubt doubt) {
         [SQL_DOUBT_NONE] = "",
         [SQL_DOUBT_PARENT] = "the dump lacks the columns of a parent (INHERITS) of the table",
         [SQL_DOUBT_LIMIT] = "the dump defines too many tables, parents or columns",
-        [SQL_DOUBT_HISTORY] = "it depends on how the table's parents or partitions were created"};
+        [SQL_DOUBT_HISTORY] = "it depends on how the table's parents or partitions were created",
+        [SQL_DOUBT_CASE] = "the dump defines two tables whose names differ only in case"};
     return texts[doubt];
 }
 

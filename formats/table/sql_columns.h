@@ -10,7 +10,13 @@
 #include "formats/table/row.h"
 
 /* Why a dump does not determine something about a table's columns. */
-enum sql_doubt { SQL_DOUBT_NONE, SQL_DOUBT_PARENT, SQL_DOUBT_LIMIT, SQL_DOUBT_HISTORY };
+enum sql_doubt {
+    SQL_DOUBT_NONE,
+    SQL_DOUBT_PARENT,
+    SQL_DOUBT_LIMIT,
+    SQL_DOUBT_HISTORY,
+    SQL_DOUBT_CASE
+};
 
 /* Returns a clause that follows "because". */
 const char *sql_doubt_text(enum sql_doubt doubt);

@@ -256,7 +256,7 @@ test("an export is imported again, and a broken file is refused", async () => {
     await button(page, "Import").click();
     const dump = "COPY keyv (key, value) FROM stdin;\n\\.\nCOPY leaf (key, value) FROM stdin;\nk\t1\n\\.\n";
     await page.getByLabel("File", { exact: true }).setInputFiles({ name: "dump.sql", mimeType: "text/plain", buffer: Buffer.from(dump) });
-    await sees(page, "which are skipped: leaf");
+    await sees(page, "They include leaf.");
     await page.getByLabel("File", { exact: true }).setInputFiles(path);
     await sees(page, "2 keys, ");
     await sees(page, "The file is valid");

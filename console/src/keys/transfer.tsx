@@ -32,7 +32,8 @@ function Doubts({ counted }: { counted: Counted }): JSX.Element {
             )}
             {counted.left_out_tables !== undefined && (
                 <Notice tone="warning" title="The table is empty">
-                    <p>The SQL dump has rows only in other tables, which are skipped: {counted.left_out_tables.join(", ")}</p>
+                    <p>The SQL dump has rows only in other tables, which are skipped. They include {counted.left_out_tables.join(", ")}.</p>
+                    <p>If they are partitions of the table, create the dump with pg_dump --load-via-partition-root.</p>
                 </Notice>
             )}
             {counted.may_have_conflicts === true && (

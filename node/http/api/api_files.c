@@ -564,7 +564,7 @@ static const struct api_field import_response[] = {
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
     API_FIELD("left_out_tables", LIST,
-              "tables with rows, if the selected table of a dump is empty"),
+              "up to five tables with rows, if the selected table of a dump is empty"),
     API_FIELD("expired", NUMBER, "number of keys that were left out because they had expired"),
     API_FIELD("torn", NUMBER, "number of collections that changed during their export"),
     API_FIELD("evicted_keys", NUMBER, "number of keys that were evicted during the import"),

@@ -126,7 +126,10 @@ class HierarchyTest(ImportTest):
     def test_other_dialects_keep_their_own_rules(self):
         self.check((
             (KEYV + 'DROP TABLE keyv;\nCREATE TABLE "Keyv" (value, key);\n' +
-             SWAPPED.replace("keyv", "Keyv"), b"1"),
+             SWAPPED.replace("keyv", "Keyv"), "differ only in case"),
+            ('CREATE TABLE "Keyv" (value, key);\nDROP TABLE "Keyv";\n' +
+             (KEYV + ROW).replace("keyv", "Keyv"), "differ only in case"),
+            ('CREATE TABLE "Keyv" (value, key);\n' + SWAPPED.replace("keyv", "Keyv"), b"1"),
             ("CREATE TABLE keyv (key text, value text, p int REFERENCES inherits(id));\n" +
              ROW.replace(")", ", 7)"), b"1"),
         ))  # fmt: skip
