@@ -179,12 +179,16 @@ void upgrades_watch(void) {
     }
 }
 
-bool upgrades_have_collections(void) {
+bool upgrades_have_level(unsigned level) {
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         const struct server *server = cluster_node(id)->server;
-        if (server != NULL && shards_get(server->shards, 0)->state.level >= MACHINE_LEVEL_6) {
+        if (server != NULL && shards_get(server->shards, 0)->state.level >= level) {
             return true;
         }
     }
     return false;
+}
+
+bool upgrades_have_collections(void) {
+    return upgrades_have_level(MACHINE_LEVEL_6);
 }

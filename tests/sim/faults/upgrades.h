@@ -21,3 +21,5 @@ void upgrades_watch(void);
 bool upgrades_are_done(void);
 /* Whether some replica has reached the feature level of collections and blocking pops. */
 bool upgrades_have_collections(void);
+/* Whether some node has enabled this feature level. */
+bool upgrades_have_level(unsigned level);

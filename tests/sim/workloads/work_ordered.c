@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "base/number.h"
+#include "node/machine/machine.h"
+#include "tests/sim/faults/upgrades.h"
 #include "tests/sim/workloads/worker.h"
 
 /* A text is long enough to be replaced by a hash, and short enough to be kept in memory. */
@@ -160,7 +162,8 @@ static bool has_expected_result(const struct step *step, const struct reply_valu
 static void orderer_reply(struct worker *worker, unsigned at, const struct reply_value *reply) {
     struct orderer *orderer = (struct orderer *)worker;
     /* Some runs stay at an earlier feature level, where this refusal is the final answer. */
-    worker->n_recent_ops += reply_needs_feature_level(reply);
+    worker->n_recent_ops +=
+        reply_needs_feature_level(reply) && !upgrades_have_level(MACHINE_LEVEL_8);
     if (worker_is_refusal(reply)) {
         return;
     }
