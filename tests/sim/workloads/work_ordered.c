@@ -35,6 +35,7 @@ struct orderer {
     unsigned n_steps;
     struct step *sent[BATCH_MAX]; /* in the order of the pipeline */
     bool is_opening;
+    bool must_acknowledge; /* The session has reached a limit. */
 };
 
 static void orderer_init(struct worker *worker, unsigned number) {
@@ -116,12 +117,17 @@ static void orderer_act(struct worker *worker) {
     }
     /* A client may also lose a reply that the network has delivered. */
     if (orderer->n_steps > 0 && kernel_random(4) == 0) {
-        orderer->steps[kernel_random(orderer->n_steps)].is_answered = false;
+        struct step *step = &orderer->steps[kernel_random(orderer->n_steps)];
+        step->is_answered &= step->sequence < orderer->done;
     }
     if (list_unanswered(orderer) == 0) {
         draw_batch(orderer);
     }
     unsigned n = list_unanswered(orderer);
+    if (orderer->must_acknowledge) {
+        orderer->must_acknowledge = false;
+        orderer->done = orderer->sent[0]->sequence;
+    }
     bool shuffles = kernel_random(4) == 0;
     for (unsigned i = 0; i < n; i++) {
         unsigned other = shuffles ? i + (unsigned)kernel_random(n - i) : i;
@@ -164,6 +170,8 @@ static void orderer_reply(struct worker *worker, unsigned at, const struct reply
     /* Some runs stay at an earlier feature level, where this refusal is the final answer. */
     worker->n_recent_ops +=
         reply_needs_feature_level(reply) && !upgrades_have_level(MACHINE_LEVEL_8);
+    orderer->must_acknowledge |=
+        reply->kind == LINE_ERROR && slice_contains(reply->text, "what is DONE");
     if (worker_is_refusal(reply)) {
         return;
     }
