@@ -172,12 +172,23 @@ static void note_applied_splits(struct recovery_scan *all) {
     note_shards(all, slots->n_splits > 0 ? slot_map_shards(slots) : 0);
 }
 
+/* The recovery applies the entry, so the node must have every shard that it lists. */
+static void note_listed_shards(struct recovery_scan *all, const struct machine_entry *entry) {
+    struct slot_map listed = {.n_bootstrap_shards = all->survivor->config->shards};
+    if (entry->kind == MACHINE_COMMANDS) {
+        machine_merge_listed_splits(entry->payload, &listed);
+    }
+    note_shards(all, slot_map_shards(&listed));
+    slot_map_free(&listed);
+}
+
 /* If a split has several entries, only the first takes effect. */
 static enum error_code note_split(void *data, const struct machine_entry *entry,
                                   struct error *error) {
     struct recovery_scan *all = data;
     unsigned child = child_of(entry);
     (void)error;
+    note_listed_shards(all, entry);
     if (child > all->shard && !all->found_shard[child].parent_has_split) {
         all->found_shard[child] = (struct found_shard){
             .parent_has_split = true, .split = entry->index, .parent = all->shard};

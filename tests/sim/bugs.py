@@ -315,7 +315,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scanner->scans_all[shard] ? 0 : applied_index", "false ? 0 : applied_index"),
     "recovery-revives-split": (
         "a node learns a split from a backup, although an earlier recovery has abandoned it",
-        "scenario/earlier_one_has_abandoned", "node/cluster/recovery/verifier.c",
+        "scenario/earlier_one_has_abandoned", "node/cluster/recovery/split_verdict.c",
         "if (applied >= split->index) {", "if (false) {"),
     "recovery-mixes-histories": (
         "a shard continues from a backup whose splits contradict those of the cluster",
@@ -601,7 +601,15 @@ BUGS: dict[str, tuple[str, ...]] = {
     "stored-child-is-ignored": (
         "a recovery ignores a child whose split its node has forgotten",
         "scenario/forgotten_child", "node/cluster/recovery/stored_children.c",
-        "            splitter_learn(splitter, &stored);\n", "            (void)splitter;\n"),
+        "if (child < shards_count(shards)) {", "if (child < LIMIT_SHARDS) {"),
+    "stored-child-is-believed": (
+        "a node without the parent learns an abandoned split from a child's files",
+        "scenario/revives_no_abandoned", "node/cluster/recovery/stored_children.c",
+        ".may_be_abandoned = has_recovered", ".may_be_abandoned = has_recovered && child == 0"),
+    "noted-split-is-missed": (
+        "an offline recovery applies the note of a split whose child it lacks",
+        "scenario/only_shard_0_has_logged", "node/offline/survivor.c",
+        "note_shards(all, slot_map_shards(&listed));", "note_shards(all, 0);"),
     "abandoned-child-stays": (
         "an offline recovery keeps the child of a split that it abandons",
         "scenario/forgotten_split", "node/offline/survivor.c",

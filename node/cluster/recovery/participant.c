@@ -41,6 +41,7 @@ struct participant {
     uint64_t executed_ballot; /* the ballot of the latest order */
     uint64_t obeyed_ms;
     uint64_t ordered_ms;
+    uint64_t warned_ms; /* of the files of an unknown shard */
 };
 
 struct participant *participant_new(struct local_node *local, struct shards *shards,
@@ -199,6 +200,10 @@ static void describe_peers(const struct participant *participant, struct invento
     }
 }
 
+static bool is_root_rebased(const struct shards *shards) {
+    return group_last_index(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
+}
+
 static struct inventory *take_inventory(const struct participant *participant, uint64_t round) {
     struct shards *shards = participant->shards;
     struct inventory *to = mem_zalloc(1, sizeof *to);
@@ -209,7 +214,7 @@ static struct inventory *take_inventory(const struct participant *participant, u
     to->wall_ms = clock_wall_ms();
     to->split_steps = slot_map_steps(shards_slots(shards));
     to->is_reader = participant->local->config->role == CONFIG_ROLE_READER;
-    to->is_restored = group_last_index(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
+    to->is_restored = is_root_rebased(shards);
     to->is_working = executor_is_working(participant->executor);
     const struct disk_usage *disk = disk_usage(participant->disk);
     to->free_bytes = disk->total_bytes > 0 || disk->is_low ? disk->free_bytes : UINT64_MAX;
@@ -254,7 +259,11 @@ struct inventory *participant_answer(struct participant *participant, const stru
         return NULL;
     }
     if (survey->kind < SURVEY_RECOVER && participant_has_data(participant)) {
-        stored_children_learn(participant->local, participant->shards, participant->splitter);
+        /* An offline recovery leaves no fences. */
+        bool has_recovered = fences_list(participant->fences)->cluster_id != 0 ||
+                             is_root_rebased(participant->shards);
+        stored_children_learn(participant->local, participant->shards, participant->splitter,
+                              has_recovered, &participant->warned_ms);
     }
     /* The coordinator repeats the survey, and makes no plan until this node has answered. */
     if (survey->kind < SURVEY_RECOVER && participant_has_data(participant) &&

@@ -1,24 +1,37 @@
 #include "node/cluster/recovery/stored_children.h"
 
 #include "base/mem.h"
+#include "node/cluster/recovery/split_verdict.h"
+#include "node/process/logging.h"
 #include "node/process/release.h"
 
-/* Whether a parent has passed the index of one of these splits without splitting, which only an
- * earlier recovery can cause. */
-static bool has_abandoned_split(const struct shards *shards, const struct slot_map *stored) {
-    unsigned n_known = shards_count(shards);
-    for (unsigned child = n_known; child < slot_map_shards(stored); child++) {
-        const struct split *split = slot_map_find_split(stored, child);
-        if (split->parent < n_known &&
-            shards_get(shards, split->parent)->state.applied_index >= split->index) {
-            return true;
-        }
+/* Returns why the child's files are ignored, or NULL. */
+static const char *learn_from_child(const struct local_node *local, struct shards *shards,
+                                    struct splitter *splitter, struct split_witness witness,
+                                    struct error *error) {
+    const struct local_path file = shards_path(shards, witness.shard);
+    char *pending = machine_pending_child_path(file.text);
+    const struct machine_options options = {
+        .path = machine_has_pending_child(file.text) ? pending : file.text,
+        .cluster = local->config->cluster,
+        .shard = witness.shard,
+        .level_max = release_level()};
+    const char *problem = NULL;
+    if (machine_read_slots(&options, &witness.listed, error) != ERROR_NONE) {
+        /* Without a database, the parent may still be creating the child. */
+        problem = machine_exists(&options) ? error->message : NULL;
+    } else if (witness.listed.n_bootstrap_shards == local->config->shards &&
+               split_verdict_learn(shards, splitter, witness) != SPLIT_IS_FACT) {
+        problem = "an earlier recovery may have abandoned its split";
     }
-    return false;
+    slot_map_free(&witness.listed);
+    mem_free(pending);
+    return problem;
 }
 
 void stored_children_learn(const struct local_node *local, struct shards *shards,
-                           struct splitter *splitter) {
+                           struct splitter *splitter, bool has_recovered, uint64_t *warned_ms) {
+    enum { WARN_EVERY_MS = 10000 };
     struct shard_set with_files = {0};
     struct error error;
     (void)shards_find_files(shards, &with_files, &error);
@@ -26,20 +39,11 @@ void stored_children_learn(const struct local_node *local, struct shards *shards
         if (child < shards_count(shards)) {
             continue;
         }
-        const struct local_path file = shards_path(shards, child);
-        char *pending = machine_pending_child_path(file.text);
-        const struct machine_options options = {
-            .path = machine_has_pending_child(file.text) ? pending : file.text,
-            .cluster = local->config->cluster,
-            .shard = child,
-            .level_max = release_level()};
-        struct slot_map stored;
-        if (machine_read_slots(&options, &stored, &error) == ERROR_NONE &&
-            stored.n_bootstrap_shards == local->config->shards &&
-            !has_abandoned_split(shards, &stored)) {
-            splitter_learn(splitter, &stored);
+        const struct split_witness witness = {.shard = child, .may_be_abandoned = has_recovered};
+        const char *problem = learn_from_child(local, shards, splitter, witness, &error);
+        if (problem != NULL && local_log_is_due(warned_ms, WARN_EVERY_MS)) {
+            say_warn("ignoring the files of an unknown shard", "shard=%u reason=%s detail=%s",
+                     child, problem, "see docs/recovery.md#files-of-an-unknown-shard");
         }
-        slot_map_free(&stored);
-        mem_free(pending);
     }
 }

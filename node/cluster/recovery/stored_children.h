@@ -7,6 +7,6 @@
 
 #include "node/cluster/split/splitter.h"
 
-/* Lists the data directory, and reads only unknown shards. It ignores those that it cannot read. */
+/* Lists the data directory, and reads only unknown shards. It warns of those that it cannot use. */
 void stored_children_learn(const struct local_node *local, struct shards *shards,
-                           struct splitter *splitter);
+                           struct splitter *splitter, bool has_recovered, uint64_t *warned_ms);

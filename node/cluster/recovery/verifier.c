@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "node/cluster/recovery/split_verdict.h"
 #include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/process/release.h"
@@ -107,53 +108,10 @@ static void verify_on_pool(void *data) {
     mem_free(path);
 }
 
-/* In ascending order of severity. */
-enum split_verdict {
-    SPLIT_IS_FACT,
-    SPLIT_IS_DOUBTFUL, /* It takes effect only if the copy becomes a source. */
-    SPLIT_CONTRADICTS  /* The copy and the cluster disagree about which shard has a project. */
-};
-
-/* A split is a fact, unless an earlier recovery has continued its parent without it. The replica of
- * the parent has then passed the split's index, so only a node that has one can tell. */
-static enum split_verdict judge_split(const struct verifier *verifier, unsigned child,
-                                      const struct split *split) {
-    const struct split *known = slot_map_find_split(shards_slots(verifier->shards), child);
-    unsigned n_shards = shards_count(verifier->shards);
-    if (known != NULL && (known->parent != split->parent || known->first != split->first ||
-                          known->last != split->last)) {
-        return SPLIT_CONTRADICTS;
-    }
-    if (known != NULL && known->index != 0) {
-        return known->index == split->index ? SPLIT_IS_FACT : SPLIT_IS_DOUBTFUL;
-    }
-    if (split->parent >= n_shards) {
-        return SPLIT_IS_FACT;
-    }
-    uint64_t applied = shards_get(verifier->shards, split->parent)->state.applied_index;
-    if (applied >= split->index) {
-        /* A copy of the parent would replace that replica, but another shard's would not. */
-        return split->parent == verifier->staged_shard ? SPLIT_IS_DOUBTFUL : SPLIT_CONTRADICTS;
-    }
-    bool has_recovered = fences_list(verifier->fences)->cluster_id != 0;
-    return applied == 0 && has_recovered ? SPLIT_IS_DOUBTFUL : SPLIT_IS_FACT;
-}
-
-/* A split that is only planned has moved no data, and the cluster may have a different plan. */
 static void review_splits(struct verifier *verifier, struct slot_map listed) {
-    enum split_verdict worst = SPLIT_IS_FACT;
-    listed.n_splits = slot_map_shards(&listed) - listed.n_bootstrap_shards;
-    for (unsigned i = 0; i < shards_count(verifier->shards); i++) {
-        splitter_on_shard_event(verifier->splitter, i); /* for the entries that were just applied */
-    }
-    for (unsigned i = 0; i < listed.n_splits; i++) {
-        enum split_verdict verdict =
-            judge_split(verifier, listed.n_bootstrap_shards + i, &listed.splits[i]);
-        worst = verdict > worst ? verdict : worst;
-    }
-    if (worst == SPLIT_IS_FACT) {
-        splitter_learn(verifier->splitter, &listed);
-    } else if (worst == SPLIT_CONTRADICTS) {
+    const struct split_witness witness = {verifier->staged_shard, listed,
+                                          fences_list(verifier->fences)->cluster_id != 0};
+    if (split_verdict_learn(verifier->shards, verifier->splitter, witness) == SPLIT_CONTRADICTS) {
         verifier->ignored_index[verifier->staged_shard] = verifier->staged_state.applied_index;
         say_warn("ignoring a staged copy with an abandoned split", "shard=%u detail=%s",
                  verifier->staged_shard,

@@ -164,7 +164,8 @@ static enum error_code remove_installed(const char *path, struct error *error) {
 
 enum error_code machine_remove_child(const char *path, struct error *error) {
     enum error_code code = machine_remove_pending_child(path, error);
-    return code == ERROR_NONE ? remove_installed(path, error) : code;
+    code = code == ERROR_NONE ? remove_installed(path, error) : code;
+    return code == ERROR_NONE ? files_remove_all(path, ".", error) : code; /* a received snapshot */
 }
 
 enum error_code machine_install_child(const char *path, struct error *error) {

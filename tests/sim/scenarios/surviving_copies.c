@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "node/machine/persist/recovery.h"
+#include "node/offline/offline.h"
 #include "node/process/release.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/faults/disaster.h"
@@ -161,20 +162,27 @@ SCENARIO(a_recovery_waits_for_a_voter_that_has_yet_to_create_the_child) {
 
 static unsigned backup_shard;
 
-static void copy_to_backup(unsigned from_node, const char *prefix, unsigned to_node,
-                           unsigned shard) {
+static void copy_files(unsigned from_node, const char *prefix, unsigned to_node,
+                       const char *new_prefix) {
     struct disk *to = cluster_node(to_node)->host->disk;
     const struct disk_names *names = &cluster_node(from_node)->host->disk->names;
     for (size_t i = 0; i < names->n; i++) {
         struct inode *from = names->items[i].inode, *copy;
         char path[DISK_PATH_SIZE];
         if (text_starts_with(names->items[i].path, prefix)) {
-            snprintf(path, sizeof path, BACKUP_PATH "%.200s", shard,
+            snprintf(path, sizeof path, "%.32s%.200s", new_prefix,
                      names->items[i].path + strlen(prefix));
             EXPECT(disk_create(to, path, false, &copy) == 0);
             EXPECT(from->size == 0 || disk_write(to, copy, inode_bytes(from), from->size, 0) > 0);
         }
     }
+}
+
+static void copy_to_backup(unsigned from_node, const char *prefix, unsigned to_node,
+                           unsigned shard) {
+    char path[32];
+    snprintf(path, sizeof path, BACKUP_PATH, shard);
+    copy_files(from_node, prefix, to_node, path);
 }
 
 /* Copies the files of a replica to the disk of another node. */
@@ -444,28 +452,14 @@ SCENARIO(a_recovery_refuses_the_unapplied_log_of_an_older_release) {
 
 /* --- a child whose split the survivor has forgotten ------------------------------------------- */
 
-/* Gives node 1 the files of node 2 that begin with `prefix`, under another prefix. */
-static void copy_files(const char *prefix, const char *new_prefix) {
-    const struct disk *from = cluster_node(2)->host->disk;
-    struct disk *to = cluster_node(1)->host->disk;
-    for (size_t i = 0; i < from->names.n; i++) {
-        const struct disk_name *name = &from->names.items[i];
-        char path[DISK_PATH_SIZE];
-        struct inode *copy;
-        if (!text_starts_with(name->path, prefix)) {
-            continue;
-        }
-        snprintf(path, sizeof path, "%s%s", new_prefix, name->path + strlen(prefix));
-        EXPECT(disk_create(to, path, false, &copy) == 0);
-        EXPECT(disk_resize(to, copy, name->inode->size) == 0);
-        uint64_t size =
-            name->inode->size < name->inode->capacity ? name->inode->size : name->inode->capacity;
-        for (uint64_t at = 0; at < size;) {
-            at += (uint64_t)disk_write(to, copy, name->inode->data + at, size - at, at);
-        }
-        EXPECT(disk_sync(to, copy) == 0);
+#define CHILD_PATH "/data/shard-2.db"
+
+static void sync_all_files(const struct node *node) {
+    struct disk *disk = node->host->disk;
+    for (size_t i = 0; i < disk->names.n; i++) {
+        EXPECT(disk_sync(disk, disk->names.items[i].inode) == 0);
     }
-    EXPECT(disk_sync_dir(to, "/data") == 0);
+    EXPECT(disk_sync_dir(disk, "/data") == 0);
 }
 
 /* The next split must start from the recovered data. */
@@ -481,6 +475,13 @@ static void expect_values_after_a_split(unsigned child) {
     }
 }
 
+static void list_only_node_1(void) {
+    for (unsigned id = 2; id <= 3; id++) {
+        cluster_node(id)->listed = cluster_node(id)->member = false;
+    }
+    node_configure(cluster_node(1));
+}
+
 /* A node can create a child before its own log has synced the SPLIT, and then lose power. The bits
  * of the seed select whether the child was still pending, and the kind of recovery. */
 SCENARIO_SEEDS(a_recovery_leaves_no_child_of_a_forgotten_split, 4) {
@@ -490,8 +491,8 @@ SCENARIO_SEEDS(a_recovery_leaves_no_child_of_a_forgotten_split, 4) {
     node_kill(survivor, false);
     split(1, 2);
     loss_kill(NODES_2_3);
-    copy_files("/data/shard-2.db",
-               scenario_seed() & 1 ? "/data/shard-2.db.born" : "/data/shard-2.db");
+    copy_files(2, CHILD_PATH, 1, scenario_seed() & 1 ? CHILD_PATH ".born" : CHILD_PATH);
+    sync_all_files(survivor);
     if (scenario_seed() & 2) {
         node_start(survivor);
         loss_recover(0);
@@ -500,10 +501,7 @@ SCENARIO_SEEDS(a_recovery_leaves_no_child_of_a_forgotten_split, 4) {
         expect_values_after_a_split(3);
         return;
     }
-    for (unsigned id = 2; id <= 3; id++) {
-        cluster_node(id)->listed = cluster_node(id)->member = false;
-    }
-    node_configure(survivor);
+    list_only_node_1();
     disaster_recover_in_place(survivor, kernel_random(UINT64_MAX));
     (void)leader_of(1);
     expect_values_after_a_split(2);
@@ -533,4 +531,44 @@ SCENARIO(a_recovery_keeps_the_writes_of_a_forgotten_child) {
     for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
         expect_value(i, "GET key", shard_of_project(1, i) == 2 ? "new" : "old");
     }
+}
+
+/* An earlier release has left the files. Their node has a replica of the parent in the first seed,
+ * and none in the second. */
+SCENARIO_SEEDS(a_survey_revives_no_abandoned_split, 2) {
+    start_placed();
+    unsigned keeper = 1 + await_outsider(1) % PLACED_NODES;
+    split_behind(keeper);
+    loss_recover(0);
+    loss_replace();
+    unsigned outsider = await_outsider(1);
+    unsigned holder = scenario_seed() == 1 ? 1 + outsider % PLACED_NODES : outsider;
+    copy_files(keeper, "/data/backup-2.db", holder, CHILD_PATH);
+    EXPECT(has_file(cluster_node(holder)->host->disk, CHILD_PATH));
+    EXPECT(has(loss_plan(holder), "[quorum_intact]"));
+    run_for_ms(2000);
+    EXPECT(slot_map_shards(slots_of(holder)) == 2);
+    loss_check_counters();
+}
+
+static int recovery_status;
+
+static void recover_offline(void *config) {
+    recovery_status = offline_recover(config, 0, false, NULL);
+    process_kill(process_current(), "ended");
+}
+
+/* The survivor's log has the note of a split in shard 0, but neither the SPLIT nor the child. */
+SCENARIO(an_offline_recovery_refuses_a_split_that_only_shard_0_has_logged) {
+    start(3, 2);
+    struct node *survivor = cluster_node(1);
+    loss_stall(NODE_1, 1);
+    split(1, 2);
+    loss_kill(NODES_2_3);
+    node_kill(survivor, false);
+    list_only_node_1();
+    const struct process *tool =
+        process_start(survivor->host, NULL, recover_offline, &survivor->config);
+    UNTIL(!tool->alive);
+    EXPECT(recovery_status != 0);
 }
