@@ -605,7 +605,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "stored-child-is-believed": (
         "a node without the parent learns an abandoned split from a child's files",
         "scenario/revives_no_abandoned", "node/cluster/recovery/stored_children.c",
-        ".may_be_abandoned = has_recovered", ".may_be_abandoned = has_recovered && child == 0"),
+        "earlier != EARLIER_RECOVERY_NONE", "earlier == EARLIER_RECOVERY_OFFLINE"),
+    "stale-parent-is-believed": (
+        "a replica from before a recovery confirms the split that the recovery has abandoned",
+        "scenario/despite_a_stale_parent", "node/cluster/recovery/split_verdict.c",
+        "applied == 0 || witness->parent_may_be_stale", "applied == 0"),
     "noted-split-is-missed": (
         "an offline recovery applies the note of a split whose child it lacks",
         "scenario/only_shard_0_has_logged", "node/offline/survivor.c",

@@ -251,6 +251,23 @@ static void remove_staged(const struct participant *participant) {
     }
 }
 
+static enum earlier_recovery find_earlier_recovery(const struct participant *participant) {
+    if (fences_list(participant->fences)->cluster_id != 0) {
+        return EARLIER_RECOVERY_ONLINE;
+    }
+    return is_root_rebased(participant->shards) ? EARLIER_RECOVERY_OFFLINE : EARLIER_RECOVERY_NONE;
+}
+
+/* Returns false while a log is being read. A stored child has a log too, so the scan runs again. */
+static bool learn_local_splits(struct participant *participant) {
+    if (!log_scanner_catch_up(participant->scanner)) {
+        return false;
+    }
+    stored_children_learn(participant->local, participant->shards, participant->splitter,
+                          find_earlier_recovery(participant), &participant->warned_ms);
+    return log_scanner_catch_up(participant->scanner);
+}
+
 struct inventory *participant_answer(struct participant *participant, const struct survey *survey) {
     fences_add(participant->fences, &survey->fences);
     bool is_enforced = fences_are_enforced(participant->fences);
@@ -258,16 +275,9 @@ struct inventory *participant_answer(struct participant *participant, const stru
     if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
         return NULL;
     }
-    if (survey->kind < SURVEY_RECOVER && participant_has_data(participant)) {
-        /* An offline recovery leaves no fences. */
-        bool has_recovered = fences_list(participant->fences)->cluster_id != 0 ||
-                             is_root_rebased(participant->shards);
-        stored_children_learn(participant->local, participant->shards, participant->splitter,
-                              has_recovered, &participant->warned_ms);
-    }
     /* The coordinator repeats the survey, and makes no plan until this node has answered. */
     if (survey->kind < SURVEY_RECOVER && participant_has_data(participant) &&
-        !log_scanner_catch_up(participant->scanner)) {
+        !learn_local_splits(participant)) {
         return NULL;
     }
     if (is_enforced && survey->kind == SURVEY_FENCE &&

@@ -21,7 +21,8 @@ static enum split_verdict judge_split(struct shards *shards, const struct split_
         /* A copy of the parent would replace that replica, but another shard's would not. */
         return split->parent == witness->shard ? SPLIT_IS_DOUBTFUL : SPLIT_CONTRADICTS;
     }
-    return applied == 0 && witness->may_be_abandoned ? SPLIT_IS_DOUBTFUL : SPLIT_IS_FACT;
+    bool cannot_tell = applied == 0 || witness->parent_may_be_stale;
+    return cannot_tell && witness->may_be_abandoned ? SPLIT_IS_DOUBTFUL : SPLIT_IS_FACT;
 }
 
 enum split_verdict split_verdict_learn(struct shards *shards, struct splitter *splitter,

@@ -14,7 +14,8 @@ enum split_verdict {
 struct split_witness {
     unsigned shard; /* of the copy */
     struct slot_map listed;
-    bool may_be_abandoned; /* The cluster may have been recovered since the copy was made. */
+    bool may_be_abandoned;    /* The cluster may have been recovered since the copy was made. */
+    bool parent_may_be_stale; /* The local replica may be from before that recovery too. */
 };
 
 /* Returns the worst verdict on the copy's splits, and learns them if all are facts. */

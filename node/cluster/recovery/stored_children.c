@@ -30,7 +30,8 @@ static const char *learn_from_child(const struct local_node *local, struct shard
 }
 
 void stored_children_learn(const struct local_node *local, struct shards *shards,
-                           struct splitter *splitter, bool has_recovered, uint64_t *warned_ms) {
+                           struct splitter *splitter, enum earlier_recovery earlier,
+                           uint64_t *warned_ms) {
     enum { WARN_EVERY_MS = 10000 };
     struct shard_set with_files = {0};
     struct error error;
@@ -39,7 +40,10 @@ void stored_children_learn(const struct local_node *local, struct shards *shards
         if (child < shards_count(shards)) {
             continue;
         }
-        const struct split_witness witness = {.shard = child, .may_be_abandoned = has_recovered};
+        const struct split_witness witness = {.shard = child,
+                                              .may_be_abandoned = earlier != EARLIER_RECOVERY_NONE,
+                                              .parent_may_be_stale =
+                                                  earlier == EARLIER_RECOVERY_ONLINE};
         const char *problem = learn_from_child(local, shards, splitter, witness, &error);
         if (problem != NULL && local_log_is_due(warned_ms, WARN_EVERY_MS)) {
             say_warn("ignoring the files of an unknown shard", "shard=%u reason=%s detail=%s",

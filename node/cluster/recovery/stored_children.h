@@ -7,6 +7,13 @@
 
 #include "node/cluster/split/splitter.h"
 
+enum earlier_recovery {
+    EARLIER_RECOVERY_NONE,
+    EARLIER_RECOVERY_OFFLINE, /* or a restore; no replica from before it remains */
+    EARLIER_RECOVERY_ONLINE   /* A survivor keeps its old replica until a snapshot arrives. */
+};
+
 /* Lists the data directory, and reads only unknown shards. It warns of those that it cannot use. */
 void stored_children_learn(const struct local_node *local, struct shards *shards,
-                           struct splitter *splitter, bool has_recovered, uint64_t *warned_ms);
+                           struct splitter *splitter, enum earlier_recovery earlier,
+                           uint64_t *warned_ms);

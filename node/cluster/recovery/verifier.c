@@ -109,8 +109,10 @@ static void verify_on_pool(void *data) {
 }
 
 static void review_splits(struct verifier *verifier, struct slot_map listed) {
-    const struct split_witness witness = {verifier->staged_shard, listed,
-                                          fences_list(verifier->fences)->cluster_id != 0};
+    const struct split_witness witness = {.shard = verifier->staged_shard,
+                                          .listed = listed,
+                                          .may_be_abandoned =
+                                              fences_list(verifier->fences)->cluster_id != 0};
     if (split_verdict_learn(verifier->shards, verifier->splitter, witness) == SPLIT_CONTRADICTS) {
         verifier->ignored_index[verifier->staged_shard] = verifier->staged_state.applied_index;
         say_warn("ignoring a staged copy with an abandoned split", "shard=%u detail=%s",

@@ -551,6 +551,37 @@ SCENARIO_SEEDS(a_survey_revives_no_abandoned_split, 2) {
     loss_check_counters();
 }
 
+static unsigned stale_node;
+
+static bool hides_shard_1(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == stale_node && message->group == 1;
+}
+
+/* A survivor has not received the recovered parent, so its replica is still before the split. */
+SCENARIO(a_survey_revives_no_split_despite_a_stale_parent) {
+    start(5, 2);
+    loss_stall(bit(cluster_node(1)) | bit(cluster_node(4)), 0);
+    split(1, 2);
+    take_backup(2, 2, 1);
+    loss_kill(NODES_2_3 | bit(cluster_node(5)));
+    loss_restart_stalled();
+    UNTIL(loss_survivors_are_connected());
+    const char *plan = loss_plan(1);
+    stale_node = planned_number(plan, 1, "node") == 1 ? 4 : 1;
+    lose_messages(hides_shard_1);
+    EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
+    (void)loss_outcome(1);
+    EXPECT(shards_get(cluster_node(stale_node)->server->shards, 1)->state.applied_index <
+           RESTORE_BASE_MIN);
+    copy_files(1, "/data/backup-2.db", stale_node, CHILD_PATH);
+    (void)call_node(stale_node, "CLUSTER RECOVER PLAN");
+    lose_messages(NULL);
+    run_for_ms(5000);
+    EXPECT(slot_map_shards(slots_of(1)) == 2 && slot_map_shards(slots_of(4)) == 2);
+    loss_check_counters();
+}
+
 static int recovery_status;
 
 static void recover_offline(void *config) {
