@@ -514,7 +514,7 @@ static bool hides_all_but_the_child(unsigned from, unsigned to,
 }
 
 /* Node 1 hears of the split only from its peers, and replicates only the child. */
-SCENARIO(a_recovery_keeps_the_writes_of_a_forgotten_child) {
+static void forget_replicated_child(void) {
     start(3, 2);
     write_everywhere("SET key old");
     lose_messages(hides_all_but_the_child);
@@ -526,11 +526,47 @@ SCENARIO(a_recovery_keeps_the_writes_of_a_forgotten_child) {
     lose_messages(NULL);
     node_kill(cluster_node(1), false);
     node_start(cluster_node(1));
+}
+
+SCENARIO(a_recovery_keeps_the_writes_of_a_forgotten_child) {
+    forget_replicated_child();
     loss_recover(0);
     EXPECT(slot_map_shards(slots_of(1)) == 3);
     for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
         expect_value(i, "GET key", shard_of_project(1, i) == 2 ? "new" : "old");
     }
+}
+
+static bool recovers_another_shard(const struct job *job) {
+    return job->shard != 2 &&
+           shards_get(cluster_node(1)->server->shards, job->shard)->recovery.step != RECOVERY_NONE;
+}
+
+/* The child could finish first, and the node then restarts before any other shard has the split. */
+SCENARIO(a_repeated_recovery_keeps_the_writes_since_the_first_attempt) {
+    bool is_acknowledged[LOSS_PROJECTS];
+    forget_replicated_child();
+    UNTIL(loss_survivors_are_connected());
+    const char *plan = loss_plan(1);
+    hold_selected_jobs(cluster_node(1), recovers_another_shard);
+    EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
+    run_for_ms(5000);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        is_acknowledged[i] =
+            shard_of_project(1, i) == 2 &&
+            group_role(shards_group(cluster_node(1)->server->shards, 2)) == GROUP_LEADER &&
+            text_starts_with(loss_ask(1, i, "SET key recovered"), "OK");
+    }
+    node_kill(cluster_node(1), false);
+    node_start(cluster_node(1));
+    hold_selected_jobs(cluster_node(1), NULL);
+    loss_recover(0);
+    for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
+        if (is_acknowledged[i]) {
+            expect_value(i, "GET key", "recovered");
+        }
+    }
+    loss_check_counters();
 }
 
 /* An earlier release has left the files. Their node has a replica of the parent in the first seed,
