@@ -11,9 +11,21 @@ enum { DEAD_PEERS_MAX = LIMIT_NODES - 2 };
 
 static atomic_bool is_dns_down;
 static atomic_uint n_hanging;
+/* Each outage has its own name, because a canceled lookup may start during the next test. */
+static atomic_uint outage;
+
+struct host {
+    char name[32];
+};
+
+static struct host dead_host(void) {
+    struct host host;
+    snprintf(host.name, sizeof host.name, "dead-%u.test", (unsigned)outage);
+    return host;
+}
 
 /* Replaces the C library's function for the whole program, including libuv. No name reaches a name
- * server: all but "unknown.test" lead to loopback, and "dead.test" hangs while DNS is down. */
+ * server: all but "unknown.test" lead to loopback, and dead_host() hangs while DNS is down. */
 __attribute__((visibility("default"))) int getaddrinfo(const char *name, const char *service,
                                                        const struct addrinfo *req,
                                                        struct addrinfo **pai) {
@@ -23,9 +35,9 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
     int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
     memcpy(&real, &symbol, sizeof real);
-    if (strcmp(name, "dead.test") == 0) {
+    if (strcmp(name, dead_host().name) == 0) {
         n_hanging++;
-        while (is_dns_down) {
+        while (is_dns_down && strcmp(name, dead_host().name) == 0) {
             usleep(10000);
         }
         n_hanging--;
@@ -40,6 +52,7 @@ static int setup_outage(void **state) {
 
 static int teardown_outage(void **state) {
     is_dns_down = false;
+    outage++;
     RUN_UNTIL(n_hanging == 0);
     return teardown_test(state);
 }
@@ -48,7 +61,8 @@ static int teardown_outage(void **state) {
 static void set_peers(unsigned n_dead, const char *host) {
     struct peer_address known[DEAD_PEERS_MAX + 1];
     for (unsigned i = 0; i < n_dead; i++) {
-        known[i] = (struct peer_address){.id = 3 + i, .host = "dead.test", .port = ports[2]};
+        known[i] = (struct peer_address){.id = 3 + i, .port = ports[2]};
+        snprintf(known[i].host, sizeof known[i].host, "%s", dead_host().name);
     }
     known[n_dead] = (struct peer_address){.id = 2, .port = ports[1]};
     snprintf(known[n_dead].host, sizeof known[n_dead].host, "%s", host);
@@ -69,7 +83,7 @@ TEST_WITH(healthy_peer_is_reached_in_the_largest_cluster, setup_outage, teardown
 TEST_WITH(late_answer_is_used, setup_outage, teardown_outage) {
     node_open(0, 0, usual);
     node_open(1, 1, usual);
-    set_peers(0, "dead.test");
+    set_peers(0, dead_host().name);
     RUN_UNTIL(n_hanging == 1);
     is_dns_down = false;
     RUN_UNTIL(peers_is_up(nodes[0].peers, 2));
@@ -78,7 +92,7 @@ TEST_WITH(late_answer_is_used, setup_outage, teardown_outage) {
 TEST_WITH(new_address_does_not_wait_for_the_old_one, setup_outage, teardown_outage) {
     node_open(0, 0, usual);
     node_open(1, 1, usual);
-    set_peers(0, "dead.test");
+    set_peers(0, dead_host().name);
     RUN_UNTIL(n_hanging == 1);
     set_peers(0, "unknown.test");
     RUN_UNTIL(strstr(nodes[0].logged, uv_strerror(UV_EAI_NONAME)) != NULL);
@@ -96,7 +110,7 @@ TEST_WITH(close_while_resolving, setup_test, teardown_test) {
 
 TEST_WITH(closing_does_not_wait, setup_outage, teardown_outage) {
     node_open(0, 0, usual);
-    set_peers(1, "dead.test");
+    set_peers(1, dead_host().name);
     RUN_UNTIL(n_hanging == 2);
     node_close(&nodes[0]);
     RUN_UNTIL(!nodes[0].open);
