@@ -610,10 +610,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a replica from before a recovery confirms the split that the recovery has abandoned",
         "scenario/despite_a_stale_parent", "node/cluster/recovery/split_verdict.c",
         "applied == 0 || witness->parent_may_be_stale", "applied == 0"),
-    "child-recovers-first": (
-        "a recovered child acknowledges writes before its parent has stored the split",
-        "scenario/since_the_first_attempt", "node/cluster/recovery/executor.c",
-        "durable.applied_index < split->index ?", "durable.applied_index + split->index == 0 ?"),
+    "recovered-child-is-doubted": (
+        "a repeated recovery omits the child that its first attempt has recovered",
+        "scenario/since_the_first_attempt", "node/cluster/recovery/stored_children.c",
+        "state.applied_index >= split->index + JUMP_MIN", "state.applied_index == JUMP_MIN"),
     "noted-split-is-missed": (
         "an offline recovery applies the note of a split whose child it lacks",
         "scenario/only_shard_0_has_logged", "node/offline/survivor.c",

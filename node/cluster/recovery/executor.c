@@ -336,20 +336,9 @@ static void begin_discard(struct task *task) {
     }
 }
 
-/* A child also waits until its parent has stored the split. After a restart, the next recovery
- * could otherwise continue without the child, which has acknowledged writes by then. */
-static const struct task *awaited_parent(const struct task *task) {
-    const struct task *parent = parent_task(task);
-    if (parent == NULL || task->step.source == SOURCE_PARENT) {
-        return parent;
-    }
-    const struct split *split = slot_map_find_split(&task->point.slots, task->step.shard);
-    return replica_of(parent)->durable.applied_index < split->index ? parent : NULL;
-}
-
 static void begin(struct task *task) {
     const struct executor *executor = task->executor;
-    const struct task *parent = awaited_parent(task);
+    const struct task *parent = task->step.source == SOURCE_PARENT ? parent_task(task) : NULL;
     if (task->step.node != executor->local->id) {
         set_state(task, TASK_RUNNING);
         shard_begin_recovery(replica_of(task), &task->point, true);

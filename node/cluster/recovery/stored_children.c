@@ -2,8 +2,22 @@
 
 #include "base/mem.h"
 #include "node/cluster/recovery/split_verdict.h"
+#include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/process/release.h"
+
+/* A recovery that has continued the child has kept its split. It raises the index by 1,024 for each
+ * millisecond of the cluster's age, which is far more than a child commits before every shard has
+ * stored the split. */
+static bool was_recovered(const char *path, const struct split_witness *witness) {
+    enum { JUMP_MIN = 1 << 23 };
+    const struct split *split = slot_map_find_split(&witness->listed, witness->shard);
+    struct machine_state state = {0};
+    struct error error = {0};
+    return split != NULL && split->index != 0 &&
+           machine_peek_state(path, &state, &error) == ERROR_NONE &&
+           state.applied_index >= split->index + JUMP_MIN;
+}
 
 /* Returns why the child's files are ignored, or NULL. */
 static const char *learn_from_child(const struct local_node *local, struct shards *shards,
@@ -20,9 +34,11 @@ static const char *learn_from_child(const struct local_node *local, struct shard
     if (machine_read_slots(&options, &witness.listed, error) != ERROR_NONE) {
         /* Without a database, the parent may still be creating the child. */
         problem = machine_exists(&options) ? error->message : NULL;
-    } else if (witness.listed.n_bootstrap_shards == local->config->shards &&
-               split_verdict_learn(shards, splitter, witness) != SPLIT_IS_FACT) {
-        problem = "an earlier recovery may have abandoned its split";
+    } else if (witness.listed.n_bootstrap_shards == local->config->shards) {
+        witness.may_be_abandoned &= !was_recovered(options.path, &witness);
+        if (split_verdict_learn(shards, splitter, witness) != SPLIT_IS_FACT) {
+            problem = "an earlier recovery may have abandoned its split";
+        }
     }
     slot_map_free(&witness.listed);
     mem_free(pending);

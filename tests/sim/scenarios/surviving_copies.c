@@ -542,29 +542,25 @@ static bool recovers_another_shard(const struct job *job) {
            shards_get(cluster_node(1)->server->shards, job->shard)->recovery.step != RECOVERY_NONE;
 }
 
-/* The child could finish first, and the node then restarts before any other shard has the split. */
+/* The child finishes first, and the node restarts before any other shard has stored the split. */
 SCENARIO(a_repeated_recovery_keeps_the_writes_since_the_first_attempt) {
-    bool is_acknowledged[LOSS_PROJECTS];
     forget_replicated_child();
     UNTIL(loss_survivors_are_connected());
     const char *plan = loss_plan(1);
     hold_selected_jobs(cluster_node(1), recovers_another_shard);
     EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
-    run_for_ms(5000);
+    (void)leader_of(2);
     for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
-        is_acknowledged[i] =
-            shard_of_project(1, i) == 2 &&
-            group_role(shards_group(cluster_node(1)->server->shards, 2)) == GROUP_LEADER &&
-            text_starts_with(loss_ask(1, i, "SET key recovered"), "OK");
+        if (shard_of_project(1, i) == 2) {
+            expect_value(i, "SET key recovered", "OK");
+        }
     }
     node_kill(cluster_node(1), false);
     node_start(cluster_node(1));
-    hold_selected_jobs(cluster_node(1), NULL);
     loss_recover(0);
+    EXPECT(slot_map_shards(slots_of(1)) == 3);
     for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
-        if (is_acknowledged[i]) {
-            expect_value(i, "GET key", "recovered");
-        }
+        expect_value(i, "GET key", shard_of_project(1, i) == 2 ? "recovered" : "old");
     }
     loss_check_counters();
 }
