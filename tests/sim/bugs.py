@@ -614,6 +614,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a repeated recovery omits the child that its first attempt has recovered",
         "scenario/since_the_first_attempt", "node/cluster/recovery/stored_children.c",
         "state.applied_index >= split->index + JUMP_MIN", "state.applied_index == JUMP_MIN"),
+    "superseded-child-is-believed": (
+        "a node believes a recovered child that a later recovery has abandoned",
+        "scenario/of_an_earlier_attempt", "node/cluster/recovery/stored_children.c",
+        "->state.applied_index > state.applied_index", "->state.applied_index == UINT64_MAX"),
     "noted-split-is-missed": (
         "an offline recovery applies the note of a split whose child it lacks",
         "scenario/only_shard_0_has_logged", "node/offline/survivor.c",

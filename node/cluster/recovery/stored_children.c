@@ -6,17 +6,25 @@
 #include "node/process/logging.h"
 #include "node/process/release.h"
 
-/* A recovery that has continued the child has kept its split. It raises the index by 1,024 for each
- * millisecond of the cluster's age, which is far more than a child commits before every shard has
- * stored the split. */
-static bool was_recovered(const char *path, const struct split_witness *witness) {
+/* Whether the latest recovery has continued the child, and has therefore kept its split. A recovery
+ * raises the index by 1,024 for each millisecond since the previous one, which is far more than a
+ * child commits before every shard has stored the split. */
+static bool was_recovered(const struct shards *shards, const char *path,
+                          const struct split_witness *witness) {
     enum { JUMP_MIN = 1 << 23 };
     const struct split *split = slot_map_find_split(&witness->listed, witness->shard);
     struct machine_state state = {0};
     struct error error = {0};
-    return split != NULL && split->index != 0 &&
-           machine_peek_state(path, &state, &error) == ERROR_NONE &&
-           state.applied_index >= split->index + JUMP_MIN;
+    if (split == NULL || split->index == 0 ||
+        machine_peek_state(path, &state, &error) != ERROR_NONE) {
+        return false;
+    }
+    for (unsigned i = 0; i < shards_count(shards); i++) {
+        if (shards_get(shards, i)->state.applied_index > state.applied_index) {
+            return false; /* A later recovery has continued that shard without the split. */
+        }
+    }
+    return state.applied_index >= split->index + JUMP_MIN;
 }
 
 /* Returns why the child's files are ignored, or NULL. */
@@ -35,7 +43,7 @@ static const char *learn_from_child(const struct local_node *local, struct shard
         /* Without a database, the parent may still be creating the child. */
         problem = machine_exists(&options) ? error->message : NULL;
     } else if (witness.listed.n_bootstrap_shards == local->config->shards) {
-        witness.may_be_abandoned &= !was_recovered(options.path, &witness);
+        witness.may_be_abandoned &= !was_recovered(shards, options.path, &witness);
         if (split_verdict_learn(shards, splitter, witness) != SPLIT_IS_FACT) {
             problem = "an earlier recovery may have abandoned its split";
         }

@@ -565,6 +565,15 @@ SCENARIO(a_repeated_recovery_keeps_the_writes_since_the_first_attempt) {
     loss_check_counters();
 }
 
+static void expect_files_to_be_ignored(unsigned keeper, unsigned holder) {
+    copy_files(keeper, "/data/backup-2.db", holder, CHILD_PATH);
+    EXPECT(has_file(cluster_node(holder)->host->disk, CHILD_PATH));
+    EXPECT(has(loss_plan(holder), "[quorum_intact]"));
+    run_for_ms(2000);
+    EXPECT(slot_map_shards(slots_of(holder)) == 2);
+    loss_check_counters();
+}
+
 /* An earlier release has left the files. Their node has a replica of the parent in the first seed,
  * and none in the second. */
 SCENARIO_SEEDS(a_survey_revives_no_abandoned_split, 2) {
@@ -574,13 +583,37 @@ SCENARIO_SEEDS(a_survey_revives_no_abandoned_split, 2) {
     loss_recover(0);
     loss_replace();
     unsigned outsider = await_outsider(1);
-    unsigned holder = scenario_seed() == 1 ? 1 + outsider % PLACED_NODES : outsider;
-    copy_files(keeper, "/data/backup-2.db", holder, CHILD_PATH);
-    EXPECT(has_file(cluster_node(holder)->host->disk, CHILD_PATH));
-    EXPECT(has(loss_plan(holder), "[quorum_intact]"));
-    run_for_ms(2000);
-    EXPECT(slot_map_shards(slots_of(holder)) == 2);
-    loss_check_counters();
+    expect_files_to_be_ignored(keeper,
+                               scenario_seed() == 1 ? 1 + outsider % PLACED_NODES : outsider);
+}
+
+static void rebase_backup_of_child(void *data) {
+    const struct machine_options options = {.path = "/data/backup-2.db",
+                                            .cluster = ((struct node *)data)->config.cluster,
+                                            .shard = 2,
+                                            .filter_bytes = MIB,
+                                            .rows_bytes = MIB,
+                                            .level_max = release_level()};
+    struct machine *machine;
+    struct error error = {0};
+    if (machine_open(&machine, &options, &error) != ERROR_NONE ||
+        machine_rebase(machine, RESTORE_BASE_MIN, &error) != ERROR_NONE ||
+        machine_close_to_file(machine, &error) != ERROR_NONE) {
+        sim_fail("UNEXPECTED failure to rebase: %s", error.message);
+    }
+}
+
+/* An earlier release has recovered the child in one attempt, and continued without it in the next.
+ */
+SCENARIO(a_survey_revives_no_child_of_an_earlier_attempt) {
+    start_placed();
+    unsigned keeper = 1 + await_outsider(1) % PLACED_NODES;
+    split_behind(keeper);
+    run_in_node(cluster_node(keeper), rebase_backup_of_child, cluster_node(keeper));
+    run_for_ms(1000);
+    loss_recover(0);
+    loss_replace();
+    expect_files_to_be_ignored(keeper, await_outsider(1));
 }
 
 static unsigned stale_node;
