@@ -172,10 +172,19 @@ static void insert_copy(struct node *node, const struct disk *disk) {
     node_configure(node);
 }
 
+/* A node can store a child before its log has the split. No run reaches this shard number. */
+static void add_forgotten_child(struct disk *disk, bool is_pending, char path[DISK_PATH_SIZE]) {
+    struct inode *file;
+    snprintf(path, DISK_PATH_SIZE, "/data/shard-%u.db%s", (unsigned)SIM_SHARDS,
+             is_pending ? ".born" : "");
+    EXPECT(disk_create(disk, path, false, &file) == 0 && disk_sync_dir(disk, "/data") == 0);
+}
+
 /* An interrupted recovery that is run again must give the same data as an uninterrupted one. */
 static bool recover_survivor(void) {
     uint64_t expected = 0;
     uint64_t actual = 0;
+    char child[DISK_PATH_SIZE];
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         cluster_node(i)->listed = cluster_node(i)->member = cluster_node(i) == survivor;
     }
@@ -187,10 +196,12 @@ static bool recover_survivor(void) {
     }
     EXPECT(run_tool(survivor, add_digests, &expected, 0) > 0);
     insert_copy(survivor, image);
+    add_forgotten_child(survivor->host->disk, calls % 2 == 0, child);
     for (unsigned i = 0; i < CRASHES; i++) {
         (void)run_tool(survivor, recover, &survivor->config, 1 + kernel_random(calls));
     }
     EXPECT(run_tool(survivor, recover, &survivor->config, 0) > 0);
+    EXPECT(disk_find(survivor->host->disk, child) == NULL);
     EXPECT(run_tool(survivor, add_digests, &actual, 0) > 0);
     if (actual != expected) {
         sim_fail("DISASTER crashes during a forced recovery changed the data");
