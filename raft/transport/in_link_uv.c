@@ -156,7 +156,7 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
             "node %llu has no `node` line for node %llu; add the line to its configuration",
             (unsigned long long)options->self, (unsigned long long)hello->from);
     }
-    if (!peers_check(peers, hello, error)) {
+    if (!peers_check(peers, hello, check_epoch(peer, hello, NULL) != ERROR_NONE, error)) {
         return error->code == ERROR_NONE ? ERROR_MISMATCH : error->code;
     }
     return check_epoch(peer, hello, error);

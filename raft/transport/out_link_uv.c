@@ -145,7 +145,7 @@ static enum error_code check_welcome(struct out_link *link, const struct wire_ha
                          "addresses in the configuration",
                          (unsigned long long)welcome->from);
     }
-    return peers_check(peers, welcome, error) ? ERROR_NONE : ERROR_MISMATCH;
+    return peers_check(peers, welcome, false, error) ? ERROR_NONE : ERROR_MISMATCH;
 }
 
 static void on_handshake_refused(struct out_link *link, const struct wire_handshake *answer) {

@@ -97,6 +97,9 @@ struct peer_identity {
     char release[PEER_RELEASE_SIZE]; /* for display only */
     bool named;        /* the node's own member list includes it with this incarnation */
     bool is_restoring; /* cluster_id is provisional, until peers_set_cluster_id() */
+    /* The handshake is older than one that was accepted, so it may describe an earlier process. The
+     * link is refused in any case, and `check_peer` can only give a more specific reason. */
+    bool is_stale;
 };
 
 struct peer_address {

@@ -133,7 +133,7 @@ void peers_log_limited(struct peers *peers, const char *format, ...)
 /* Fills in this node's identity in a HELLO or WELCOME. */
 void peers_fill_identity(const struct peers *peers, struct wire_handshake *handshake);
 /* Validates the peer's protocol versions, and its identity through the check_peer callback. */
-bool peers_check(const struct peers *peers, const struct wire_handshake *handshake,
+bool peers_check(const struct peers *peers, const struct wire_handshake *handshake, bool is_stale,
                  struct error *error);
 /* Parses an IPv4 or IPv6 literal. */
 bool peers_parse_ip(const char *host, uint16_t port, struct sockaddr_storage *address);

@@ -74,14 +74,15 @@ void peers_fill_identity(const struct peers *peers, struct wire_handshake *hands
     handshake->revision = PEER_REVISION;
 }
 
-bool peers_check(const struct peers *peers, const struct wire_handshake *handshake,
+bool peers_check(const struct peers *peers, const struct wire_handshake *handshake, bool is_stale,
                  struct error *error) {
     const struct peers_callbacks *callbacks = &peers->options.callbacks;
     struct peer_identity identity = {.incarnation = handshake->incarnation,
                                      .cluster_id = handshake->cluster_id,
                                      .level = handshake->level,
                                      .named = handshake->named,
-                                     .is_restoring = handshake->is_restoring};
+                                     .is_restoring = handshake->is_restoring,
+                                     .is_stale = is_stale};
     snprintf(identity.release, sizeof identity.release, "%s", handshake->release);
     if (handshake->wire_min > WIRE_VERSION || handshake->wire_max < WIRE_VERSION) {
         (void)error_set(error, ERROR_VERSION,

@@ -618,6 +618,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a node believes a recovered child that a later recovery has abandoned",
         "scenario/of_an_earlier_attempt", "node/cluster/recovery/stored_children.c",
         "->state.applied_index > state.applied_index", "->state.applied_index == UINT64_MAX"),
+    "stale-handshake-is-recorded": (
+        "a late HELLO replaces the record of a peer's release with that of an earlier process",
+        "scenario/late_handshake", "node/cluster/join/admission.c",
+        "if (identity->is_stale) {", "if (identity->is_stale && node == 0) {"),
     "noted-split-is-missed": (
         "an offline recovery applies the note of a split whose child it lacks",
         "scenario/only_shard_0_has_logged", "node/offline/survivor.c",

@@ -179,6 +179,9 @@ static unsigned required_level(const struct admission *admission) {
 bool admission_check(struct admission *admission, uint64_t node,
                      const struct peer_identity *identity, struct error *error) {
     enum error_code code = ERROR_NONE;
+    if (identity->is_stale) {
+        return true; /* The transport refuses it, and the record must describe the live process. */
+    }
     if (!release_is_compatible(release_level(), identity->level)) {
         code = REFUSE(error, REASON_RELEASE_INCOMPATIBLE, .node = node, .name = identity->release,
                       .level = identity->level, .peer = admission->local->id,

@@ -4,6 +4,7 @@
 
 #include "node/server/server_internal.h"
 #include "tests/sim/faults/upgrades.h"
+#include "tests/sim/platform/network.h"
 #include "tests/sim/scenario.h"
 
 static void crash_new_cluster(void) {
@@ -43,6 +44,32 @@ SCENARIO(level_is_unknown_on_a_partitioned_node) {
     EXPECT(is_unsure(cluster_node(1)));
     partition_network(0);
     UNTIL(!is_unsure(cluster_node(1)));
+}
+
+static unsigned level_of_node_2(void) {
+    return registry_get(cluster_node(1)->server->registry, 2)->handshake.level;
+}
+
+static void restart_node_2(void) {
+    node_kill(cluster_node(2), false);
+    node_start(cluster_node(2));
+}
+
+/* The HELLO of a process is still on its way when the next one, of another release, has connected.
+ */
+SCENARIO_SEEDS(late_handshake_of_an_earlier_process_is_not_recorded, 2) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    for (unsigned n_changes = 0; n_changes < 2;) {
+        net_path(2, 1)->propagation_ns = 500 * SIM_MS;
+        restart_node_2();
+        run_for_ms(800);
+        unsigned earlier = cluster_node(2)->release;
+        net_path(2, 1)->propagation_ns = 0;
+        restart_node_2();
+        run_for_ms(3000);
+        EXPECT(level_of_node_2() == cluster_node(2)->release);
+        n_changes += cluster_node(2)->release != earlier;
+    }
 }
 
 /* Returns while a new cluster has a leader but has not proposed any feature level. */
