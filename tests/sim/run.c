@@ -24,6 +24,7 @@
 #include "tests/sim/platform/network.h"
 #include "tests/sim/platform/vfs.h"
 #include "tests/sim/thresholds.h"
+#include "tests/sim/workloads/abandoned_sessions.h"
 #include "tests/sim/workloads/client.h"
 #include "tests/sim/workloads/workloads.h"
 
@@ -489,6 +490,7 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     run_for(plan.chaos_ns);
     splitter_stop();
     nemesis_heal();
+    abandoned_sessions_end_faults();
     sim_log("no more faults");
     if (!run_until(is_healed, HEALTHY_WITHIN)) {
         sim_fail("LIVENESS the cluster does not recover: %s", reason);

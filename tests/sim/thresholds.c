@@ -161,6 +161,10 @@ static unsigned find(const char *name) {
     sim_fail("THRESHOLD %s is missing from tests/sim/thresholds.c", name);
 }
 
+void thresholds_restore(const char *name) {
+    ceilings[find(name)] = UINT64_MAX;
+}
+
 bool thresholds_throttle_all(void) {
     return is_lowered && ceilings[find("ORDINARY_WORK")] != UINT64_MAX;
 }

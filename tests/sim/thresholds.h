@@ -11,6 +11,8 @@ void thresholds_randomize(uint64_t seed);
 void thresholds_minimize(void);
 /* The same, except for the budgets that would throttle clients before they fill links and logs. */
 void thresholds_minimize_sizes(void);
+/* Gives one threshold its production value again. */
+void thresholds_restore(const char *name);
 /* Whether ordinary requests count as costly, so that their projects are throttled. */
 bool thresholds_throttle_all(void);
 /* With lowered thresholds, makes a little extra work take long enough for its project to rest. */

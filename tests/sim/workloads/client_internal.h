@@ -69,6 +69,7 @@ struct pending {
     unsigned key;                /* index of the owner's key */
     uint64_t sequence;           /* index of the owner's write attempt */
     uint64_t number;             /* ONCE sequence number, or 0 */
+    bool acknowledges;           /* sent with DONE, because a refusal has asked for it */
     uint64_t must_see_before_ns; /* The read must see all writes acknowledged before this time. */
 };
 

@@ -9,6 +9,7 @@
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/upgrades.h"
+#include "tests/sim/workloads/abandoned_sessions.h"
 
 /* Limits on the search through one history. */
 enum { PAIRS_MAX = 300000, STEPS_MAX = 100 * PAIRS_MAX };
@@ -162,10 +163,14 @@ static bool bind_project(struct client *client) {
 
 static void send_op(struct client *client, const struct pending *wanted) {
     char text[OP_TEXT_SIZE];
+    char done[32] = "";
     op_text(wanted, text);
+    if (wanted->acknowledges) {
+        snprintf(done, sizeof done, "DONE %" PRIu64 " ", wanted->number);
+    }
     struct pending *pending =
-        wanted->number > 0 ? client_send_command(client, PENDING_MODEL, "ONCE %s %" PRIu64 " %s",
-                                                 client->session, wanted->number, text)
+        wanted->number > 0 ? client_send_command(client, PENDING_MODEL, "ONCE %s %" PRIu64 " %s%s",
+                                                 client->session, wanted->number, done, text)
                            : client_send_command(client, PENDING_MODEL, "%s", text);
     *pending = *wanted;
 }
@@ -216,6 +221,7 @@ static void bind_with_session(struct client *client) {
     client->session[0] = '\0';
     client->session_asked_at = kernel_now();
     client->session_slot = slot;
+    abandoned_sessions_add();
     client_send_command(client, PENDING_SESSION, "ONCE OPEN");
 }
 
@@ -288,7 +294,11 @@ static bool handle_attempt_error(struct client *client, struct pending *pending,
     if (reply_has_error(reply, "NOLEADER") || reply_has_error(reply, "NOSPACE") ||
         reply_has_error(reply, "BUSY ") || reply_has_error(reply, "UNCERTAIN") ||
         reply_needs_feature_level(reply) || client_is_redirected(client, reply)) {
+        if (pending->acknowledges) {
+            abandoned_sessions_on_reply(reply);
+        }
         client->retry = *pending;
+        client->retry.acknowledges |= reply_asks_for_done(reply);
         client->has_retry = true;
         return true;
     }

@@ -54,6 +54,10 @@ bool reply_needs_feature_level(const struct reply_value *value) {
     return value->kind == LINE_ERROR && slice_contains(value->text, "needs feature level");
 }
 
+bool reply_asks_for_done(const struct reply_value *value) {
+    return reply_has_error(value, "BUSY ") && slice_contains(value->text, "say what is DONE");
+}
+
 int64_t reply_find_field(const struct reply_value *map, const char *name) {
     const struct reply_value *at = map + 1;
     for (int64_t i = 0; i < map->integer; i += 2) {

@@ -56,3 +56,5 @@ int64_t reply_find_field(const struct reply_value *map, const char *name);
 bool reply_has_error(const struct reply_value *value, const char *prefix);
 /* Whether the gateway refused a command because it does not know of the required feature level. */
 bool reply_needs_feature_level(const struct reply_value *value);
+/* Whether a write with ONCE was refused because sessions and their results use too much memory. */
+bool reply_asks_for_done(const struct reply_value *value);

@@ -170,8 +170,7 @@ static void orderer_reply(struct worker *worker, unsigned at, const struct reply
     /* Some runs stay at an earlier feature level, where this refusal is the final answer. */
     worker->n_recent_ops +=
         reply_needs_feature_level(reply) && !upgrades_have_level(MACHINE_LEVEL_8);
-    orderer->must_acknowledge |=
-        reply->kind == LINE_ERROR && slice_contains(reply->text, "what is DONE");
+    orderer->must_acknowledge |= reply_asks_for_done(reply);
     if (worker_is_refusal(reply)) {
         return;
     }

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/rot.h"
+#include "tests/sim/workloads/abandoned_sessions.h"
 #include "tests/sim/workloads/worker.h"
 
 enum { WORKERS_MAX = 64, CONNECT_TIMEOUT_S = 3, PATIENT_TIMEOUT_S = 12 };
@@ -77,6 +78,7 @@ void worker_send_idempotent(struct worker *worker, const char *format, ...) {
 
 static void idempotent_answered(struct worker *worker, const struct reply_value *value) {
     if (worker_is_refusal(value)) {
+        abandoned_sessions_on_reply(value);
         worker->must_send_again = true;
         return;
     }
