@@ -50,8 +50,9 @@ static unsigned level_of_node_2(void) {
     return registry_get(cluster_node(1)->server->registry, 2)->handshake.level;
 }
 
-static void restart_node_2(void) {
+static void restart_node_2(uint64_t delay_to_node_1_ms) {
     node_kill(cluster_node(2), false);
+    net_path(2, 1)->propagation_ns = delay_to_node_1_ms * SIM_MS;
     node_start(cluster_node(2));
 }
 
@@ -60,14 +61,15 @@ static void restart_node_2(void) {
 SCENARIO_SEEDS(late_handshake_of_an_earlier_process_is_not_recorded, 2) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
     for (unsigned n_changes = 0; n_changes < 2;) {
-        net_path(2, 1)->propagation_ns = 500 * SIM_MS;
-        restart_node_2();
-        run_for_ms(800);
+        restart_node_2(1500);
+        run_for_ms(1800);
         unsigned earlier = cluster_node(2)->release;
-        net_path(2, 1)->propagation_ns = 0;
-        restart_node_2();
-        run_for_ms(3000);
-        EXPECT(level_of_node_2() == cluster_node(2)->release);
+        restart_node_2(0);
+        run_for_ms(500);
+        for (unsigned ms = 0; ms < 2500; ms++) { /* A later handshake would hide the fault. */
+            EXPECT(level_of_node_2() == cluster_node(2)->release);
+            run_for_ms(1);
+        }
         n_changes += cluster_node(2)->release != earlier;
     }
 }

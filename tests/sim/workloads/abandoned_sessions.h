@@ -6,7 +6,6 @@
 
 #include "tests/sim/workloads/line.h"
 
-void abandoned_sessions_add(void);
 void abandoned_sessions_end_faults(void);
 /* Takes the reply to a write whose DONE has acknowledged all earlier results of its session. */
 void abandoned_sessions_on_reply(const struct reply_value *reply);

@@ -221,7 +221,6 @@ static void bind_with_session(struct client *client) {
     client->session[0] = '\0';
     client->session_asked_at = kernel_now();
     client->session_slot = slot;
-    abandoned_sessions_add();
     client_send_command(client, PENDING_SESSION, "ONCE OPEN");
 }
 
