@@ -114,7 +114,7 @@ export function CollectionView(props: {
                 )}
                 {data !== null && <Pager pages={pages} n_rows={data.elements.length} next={data.next} />}
             </div>
-            {error !== null && <Failure error={error} retry={reload} />}
+            <Failure error={error} retry={reload} />
             {data === null ? (
                 error === null && <Waiting />
             ) : contains !== "" && data.elements.length === 0 ? (

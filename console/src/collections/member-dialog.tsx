@@ -60,7 +60,7 @@ export function AddMember({ query, type, onClose }: Target): JSX.Element {
                     <TextField label={LABELS[type].member} text={member} onText={setMember} input={{ class: "code", spellcheck: false }} />
                 )}
                 {type !== "set" && <ValueField type={type} text={value} onText={setValue} />}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy}>
                         Add
@@ -134,7 +134,7 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
                 {error?.code === "CHANGED" ? (
                     <Conflict type={type} overwrite={() => save(false)} />
                 ) : (
-                    error !== null && <Failure error={error} />
+                    <Failure error={error} />
                 )}
             </form>
         </Dialog>

@@ -39,7 +39,7 @@ function DeleteJob({ query, id, onClose }: { query: Record<string, Bytes>; id: B
             <p class="wraps">
                 The job <strong class="code">{toName(id)}</strong> and its payload will be deleted permanently.
             </p>
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             <div class="buttons">
                 <button type="button" class="danger" disabled={busy} onClick={() => void run(remove)}>
                     Delete
@@ -112,7 +112,7 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
                 )}
                 {data !== null && <Pager pages={pages} n_rows={data.jobs.length} next={data.next} />}
             </div>
-            {failure !== null && <Failure error={failure} />}
+            <Failure error={failure} />
             {props.count === 0 && <p class="hint">There are no {state === "dead" ? "dead letters" : `${state} jobs`}.</p>}
             <ol class="ranked">
                 {data?.jobs.map((job) => (

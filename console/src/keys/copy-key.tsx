@@ -78,7 +78,7 @@ export function CopyKey(props: {
                         <p>{error.message}</p>
                     </Notice>
                 ) : (
-                    error !== null && <Failure error={error} />
+                    <Failure error={error} />
                 )}
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy || is_same || toQuery(key) === ""}>

@@ -91,7 +91,7 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
                 </Notice>
             )}
             {failure !== null && <Failure error={asApiError(failure)} />}
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             <div class="buttons">
                 {busy ? (
                     <button type="button" onClick={() => (is_stopped.current = true)}>

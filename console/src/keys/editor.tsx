@@ -118,7 +118,7 @@ export function Editor(props: {
                 </Notice>
             ) : (
                 <>
-                    {error !== null && <Failure error={error} />}
+                    <Failure error={error} />
                     <div class="buttons">
                         <button type="submit" class="primary" disabled={busy || !isChanged(draft)}>
                             {busy ? "Saving…" : "Save"}

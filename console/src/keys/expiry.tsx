@@ -75,7 +75,7 @@ export function Expiry(props: {
                     Cancel
                 </button>
             </div>
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
         </form>
     );
 }

@@ -52,7 +52,7 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
     return (
         <Dialog title="Delete this key?" onClose={props.onClose}>
             <p class="code wraps">{toName(props.name)}</p>
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             <div class="buttons">
                 <button
                     type="button"
@@ -233,7 +233,7 @@ export function KeyPanel(props: {
                             </>
                         )}
                     </div>
-                    {saving.error !== null && <Failure error={saving.error} />}
+                    <Failure error={saving.error} />
                     {type === "queue" ? (
                         <QueueView key={id} query={query} may_write={props.may_write} />
                     ) : type !== undefined ? (

@@ -135,7 +135,7 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
     return (
         <div class="project">
             <ProjectHead name={name} project={project.data} session={session} page="keys" />
-            {project.error !== null && <Failure error={project.error} />}
+            <Failure error={project.error} />
             <div class={shown === undefined ? "split" : "split showing"}>
                 <section class="card list" aria-label="All keys">
                     <Tools

@@ -117,7 +117,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                     input={{ class: "code", spellcheck: false }}
                 />
                 {choice}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy}>
                         {busy ? "Reading the keys…" : "Export"}
@@ -226,7 +226,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                 )}
                 {checked !== null && error === null && <Doubts counted={checked} />}
                 {checked !== null && error === null && <Evictions counted={checked} />}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button
                         type="submit"

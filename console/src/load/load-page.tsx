@@ -80,7 +80,7 @@ export function LoadPage({ name, session }: { name: string; session: Session }):
     return (
         <div class="settings looking">
             <ProjectHead name={name} project={data} session={session} page="load" />
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             <section class="card full" aria-labelledby="commands">
                 <h2 id="commands">Commands</h2>
                 <Statistics project={name} every_ms={EVERY_MS} />

@@ -63,7 +63,7 @@ export function ScanStatus({ scan, n_keys }: { scan: Scan<Progress>; n_keys: num
                     </button>
                 )}
             </div>
-            {scan.error !== null && <Failure error={scan.error} />}
+            <Failure error={scan.error} />
         </>
     );
 }

@@ -83,7 +83,7 @@ export function EvictionDialog(props: { name: string; limits: Limits; policies: 
                         </label>
                     </>
                 )}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy || !is_changed || (policy !== NONE && !is_confirmed)}>
                         Save

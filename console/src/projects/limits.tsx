@@ -123,7 +123,7 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
                         onText={(text) => setTexts({ ...texts, [setting.name]: text })}
                     />
                 ))}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy || !can_save}>
                         Save
@@ -195,7 +195,7 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
                     text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
                 />
             )}
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {data === null ? error === null && <Waiting /> : <LimitList {...data} project={project} />}
             {data !== null && props.may_change && (
                 <div class="buttons">

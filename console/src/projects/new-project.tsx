@@ -96,7 +96,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
                 {wants_token && (
                     <TokenFields access={access} expiry={expiry} onAccess={setAccess} onExpiry={setExpiry} />
                 )}
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy || !is_right}>
                         {busy ? "Creating…" : "Create"}

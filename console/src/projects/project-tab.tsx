@@ -19,7 +19,7 @@ export function ProjectTab(props: {
     return (
         <div class="settings">
             <ProjectHead name={name} project={data} session={session} page={page} />
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {error?.code !== "NOPROJECT" && props.children(data)}
         </div>
     );

@@ -188,7 +188,7 @@ export function ProjectsPage({ session }: { session: Session }): JSX.Element {
                     </button>
                 )}
             </header>
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {list?.unavailable_shards !== undefined && (
                 <Notice tone="warning" title={`The list lacks the unavailable ${numbered("shard", list.unavailable_shards)}`} role="status">
                     <AffectedProjects shards={list.unavailable_shards} />

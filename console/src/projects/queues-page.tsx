@@ -63,7 +63,7 @@ export function QueuesPage({ name, session }: { name: string; session: Session }
     return (
         <div class="settings">
             <ProjectHead name={name} project={project.data} session={session} page="queues" />
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {data === null ? (
                 error === null && <Waiting />
             ) : (

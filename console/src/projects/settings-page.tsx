@@ -39,7 +39,7 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
                     )}
                 </Notice>
             )}
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             <button type="submit" class="start" disabled={busy || !is_changed}>
                 Change the quota
             </button>
@@ -72,7 +72,7 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
                     Revoke
                 </button>
             )}
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
         </li>
     );
 }
@@ -97,7 +97,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
     return (
         <>
             {made !== null && <NewToken project={project} token={made} />}
-            {error !== null && <Failure error={error} retry={reload} />}
+            <Failure error={error} retry={reload} />
             {data === null && error === null && <Waiting />}
             {data !== null && data.tokens.length === 0 && <p class="hint">This project has no tokens yet.</p>}
             {data !== null && data.tokens.length > 0 && (
@@ -116,7 +116,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
                     }}
                 >
                     <TokenFields access={access} expiry={expiry} onAccess={setAccess} onExpiry={setExpiry} />
-                    {adding.error !== null && <Failure error={adding.error} />}
+                    <Failure error={adding.error} />
                     <div class="buttons">
                         <button type="submit" class="primary" disabled={adding.busy || expires_ms === undefined}>
                             Create the token
@@ -159,7 +159,7 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
                     onText={setTyped}
                     input={{ spellcheck: false }}
                 />
-                {error !== null && <Failure error={error} />}
+                <Failure error={error} />
                 <div class="buttons">
                     <button type="submit" class="danger" disabled={busy || typed !== project.name}>
                         Delete the project
@@ -188,7 +188,7 @@ export function SettingsPage({ name, session }: { name: string; session: Session
     return (
         <div class="settings">
             <ProjectHead name={name} project={data} session={session} page="settings" />
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {may.tokens && (
                 <section class="card" aria-labelledby="tokens">
                     <h2 id="tokens">Tokens</h2>

@@ -109,7 +109,7 @@ function Usage({ name }: { name: string }): JSX.Element {
                     ))}
                 </fieldset>
             </header>
-            {error !== null && <Failure error={error} />}
+            <Failure error={error} />
             {data === null ? error === null && <Waiting /> : <DailyCharts key={range} days={data.days.slice(-range)} />}
         </section>
     );

@@ -53,8 +53,11 @@ export function Notice(props: {
     );
 }
 
-/** Shows an error. Most server messages need no further explanation. */
-export function Failure({ error, retry }: { error: ApiError; retry?: () => void }): JSX.Element {
+/** Shows an error, if there is one. Most server messages need no further explanation. */
+export function Failure({ error, retry }: { error: ApiError | null; retry?: () => void }): JSX.Element | null {
+    if (error === null) {
+        return null;
+    }
     const words: Record<string, [string, string]> = {
         OFFLINE: ["Cannot reach the cluster", "Check the nodes and the network. The console retries automatically."],
         NOPERM: ["Permission denied", error.message],
