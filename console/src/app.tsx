@@ -20,7 +20,7 @@ import { SignIn } from "./sign-in";
 import { chooseTheme, currentTheme } from "./theme";
 import { AGAIN_MS, asApiError, type Loaded } from "./ui/hooks";
 import { countKept, countSealed, dropKept, sealKept } from "./ui/kept";
-import { Failure, Icon, type Tone, Waiting } from "./ui/parts";
+import { Button, Failure, Icon, type Tone, Waiting } from "./ui/parts";
 
 const RENEW_CHECK_MS = 30_000;
 
@@ -28,8 +28,7 @@ function ThemeButton(): JSX.Element {
     const [theme, setTheme] = useState(currentTheme());
     const other = theme === "dark" ? "light" : "dark";
     return (
-        <button
-            type="button"
+        <Button
             class="quiet square"
             aria-label={`Use ${other} colours`}
             title={`Use ${other} colours`}
@@ -39,7 +38,7 @@ function ThemeButton(): JSX.Element {
             }}
         >
             <Icon name={theme === "dark" ? "sun" : "moon"} />
-        </button>
+        </Button>
     );
 }
 
@@ -85,9 +84,9 @@ function Header(props: { session: Session; page: Page; tone: Tone; leave: () => 
                 {session.role !== "none" && <span class="role">{roleOf(session)}</span>}
                 <ThemeButton />
                 {is_signed_in && (
-                    <button type="button" class="quiet" onClick={leave}>
+                    <Button class="quiet" onClick={leave}>
                         Sign out
-                    </button>
+                    </Button>
                 )}
             </div>
         </header>

@@ -7,7 +7,7 @@ import { clock } from "./format";
 import { parse } from "./route";
 import { useAction, useTitle } from "./ui/hooks";
 import { unsealKept } from "./ui/kept";
-import { Failure, Notice, TextField } from "./ui/parts";
+import { Failure, Notice, Radio, TextField } from "./ui/parts";
 
 type Kind = "admin" | "service" | "named" | "project";
 
@@ -60,10 +60,9 @@ export function SignIn(props: {
             <fieldset class="choice">
                 <legend>As</legend>
                 {KINDS.map(([value, label]) => (
-                    <label key={value}>
-                        <input type="radio" name="kind" checked={kind === value} onChange={() => setKind(value)} />
-                        <span>{label}</span>
-                    </label>
+                    <Radio key={value} name="kind" checked={kind === value} onChange={() => setKind(value)}>
+                        {label}
+                    </Radio>
                 ))}
             </fieldset>
             {has_name && (

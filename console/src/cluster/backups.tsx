@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 
 import type { Backups, Cluster } from "../api/types";
 import { ago, duration } from "../format";
+import { Section } from "../ui/parts";
 import { BackupCatalogView } from "./backup-catalog";
 
 /** The age at which the server also reports a backup as overdue. */
@@ -46,8 +47,7 @@ export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | nu
     }
     const { archive_behind_ms: behind_ms, next_ms } = backups;
     return (
-        <section aria-labelledby="backups">
-            <h2 id="backups">Backups</h2>
+        <Section id="backups" title="Backups">
             {backups.wanted ? (
                 <dl class="card backups">
                     <Newest backups={backups} now_ms={time_ms} />
@@ -65,6 +65,6 @@ export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | nu
                 <p class="hint">No backups are scheduled.</p>
             )}
             {backups.wanted && <BackupCatalogView now_ms={time_ms} />}
-        </section>
+        </Section>
     );
 }

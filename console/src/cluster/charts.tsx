@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 
 import type { Cluster, Figure, History, Mark, Points } from "../api/types";
 import { bytes, clock, latency, number, rate } from "../format";
-import { Failure, Waiting } from "../ui/parts";
+import { Failure, Radio, Waiting } from "../ui/parts";
 import { axisTop, Scale } from "../ui/scale";
 import { type Range, RANGES, useHistory } from "./history";
 
@@ -192,10 +192,9 @@ export function Charts({ cluster }: { cluster: Cluster }): JSX.Element {
                 <fieldset class="choice small">
                     <legend class="hidden">Time range</legend>
                     {RANGES.map(([name]) => (
-                        <label key={name}>
-                            <input type="radio" name="range" checked={name === range} onChange={() => choose(name)} />
-                            <span>{name}</span>
-                        </label>
+                        <Radio key={name} name="range" checked={name === range} onChange={() => choose(name)}>
+                            {name}
+                        </Radio>
                     ))}
                 </fieldset>
             </header>

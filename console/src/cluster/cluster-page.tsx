@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import type { Cluster, Problem } from "../api/types";
 import { capitalized, clock, duration, plural } from "../format";
 import { type Loaded, useNow, useTitle } from "../ui/hooks";
-import { Failure, Icon, type Tone, Waiting } from "../ui/parts";
+import { Failure, Icon, Section, type Tone, Waiting } from "../ui/parts";
 import { BackupsView } from "./backups";
 import { Charts } from "./charts";
 import { Events } from "./events";
@@ -144,14 +144,13 @@ export function ClusterPage({ loaded, may_list }: { loaded: Loaded<Cluster | nul
             {error !== null && !is_offline && <Failure error={error} />}
             {rest.length > 0 && <Problems problems={rest} />}
             {work.length > 0 && <Progress cluster={data} work={work} />}
-            <section aria-labelledby="nodes">
-                <h2 id="nodes">Nodes</h2>
+            <Section id="nodes" title="Nodes">
                 <ul class="nodes">
                     {data.nodes.map((node) => (
                         <NodeCard key={node.id} node={node} cluster={data} />
                     ))}
                 </ul>
-            </section>
+            </Section>
             <BackupsView cluster={data} />
             <Charts cluster={data} />
             <Shards cluster={data} />

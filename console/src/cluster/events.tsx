@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 
 import type { Cluster, ClusterEvent } from "../api/types";
 import { ago, dateAndTime } from "../format";
+import { Button, Section } from "../ui/parts";
 import { type Group, groupBy } from "./reasons";
 import { sentenceOf } from "./sentences";
 
@@ -18,8 +19,7 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
     const shown: Group<ClusterEvent>[] = all ? cluster.events.map((event) => [event]) : summarize(cluster.events);
     return (
-        <section aria-labelledby="events">
-            <h2 id="events">Recent events</h2>
+        <Section id="events" title="Recent events">
             {shown.length === 0 ? (
                 <p class="hint">Elections, joins and refusals appear here. There have been none since the nodes started.</p>
             ) : (
@@ -39,10 +39,10 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
                 </ol>
             )}
             {(all || cluster.events.length > shown.length) && (
-                <button type="button" class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
+                <Button class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
                     {all ? "Show fewer" : `Show all ${cluster.events.length} events`}
-                </button>
+                </Button>
             )}
-        </section>
+        </Section>
     );
 }

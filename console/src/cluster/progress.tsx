@@ -4,6 +4,7 @@ import { useRef } from "preact/hooks";
 
 import type { Cluster, Problem } from "../api/types";
 import { bytes, capitalized, plural } from "../format";
+import { Section } from "../ui/parts";
 import { groupBy } from "./reasons";
 
 /** Nodes report only what is left, so the bar starts when the page first sees the drain. */
@@ -23,8 +24,7 @@ export function Progress({ cluster, work }: { cluster: Cluster; work: Problem[] 
     const drains = work.filter(({ code }) => code === "node_draining");
     const others = work.filter((one) => !drains.includes(one));
     return (
-        <section aria-labelledby="progress">
-            <h2 id="progress">In progress</h2>
+        <Section id="progress" title="In progress">
             <ul class="card progress">
                 {drains.map(({ parameters: { node = 0, shards = [] } = {} }) => (
                     <Drain key={node} cluster={cluster} node={node} shards={shards} />
@@ -36,6 +36,6 @@ export function Progress({ cluster, work }: { cluster: Cluster; work: Problem[] 
                     <code>invoke-kv cluster plan</code> lists the remaining moves and anything that delays them.
                 </li>
             </ul>
-        </section>
+        </Section>
     );
 }

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 
 import type { Cluster, Replica, Shard } from "../api/types";
 import { bytes, number, plural } from "../format";
+import { Button, Section } from "../ui/parts";
 import { nodeState } from "./node-state";
 import { reasonsOf } from "./reasons";
 
@@ -148,8 +149,7 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
         setPinned(details.open);
     };
     return (
-        <section aria-labelledby="shards">
-            <h2 id="shards">Shards</h2>
+        <Section id="shards" title="Shards">
             <details class="card" open={is_pinned || wrong.length > 0}>
                 <summary onClick={toggle}>{summaryOf(cluster, wrong.length)}</summary>
                 <div class="scrolls" tabIndex={0} role="region" aria-label="Leaders and replicas">
@@ -178,11 +178,11 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
                     </table>
                 </div>
                 {ordered.length > SHOWN && (
-                    <button type="button" class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
+                    <Button class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
                         {all ? "Show fewer" : `Show all ${ordered.length} shards`}
-                    </button>
+                    </Button>
                 )}
             </details>
-        </section>
+        </Section>
     );
 }

@@ -6,7 +6,7 @@ import { type Bytes, toQuery } from "../api/bytes";
 import { get } from "../api/client";
 import type { ElementPage } from "../api/types";
 import { useLoaded, useSettled } from "../ui/hooks";
-import { Failure, Icon, Waiting } from "../ui/parts";
+import { Button, Failure, Icon, Search, Waiting } from "../ui/parts";
 import { AddMember, MemberDialog } from "./member-dialog";
 import { LABELS, type Member, membersOf, type MemberType, ORDERS, preview } from "./members";
 import { PAGE_ROWS, Pager, usePages } from "./pages";
@@ -43,9 +43,9 @@ function MemberTable(props: { type: MemberType; rows: Member[]; onOpen: (row: Me
                 {props.rows.map((row, at) => (
                     <tr key={row.is_removable ? `member ${toQuery(row.member)}` : at}>
                         <th scope="row">
-                            <button type="button" class="quiet inline" onClick={() => props.onOpen(row)}>
+                            <Button class="quiet inline" onClick={() => props.onOpen(row)}>
                                 {preview(row.member).trim() || "(blank)"}
-                            </button>
+                            </Button>
                         </th>
                         {labels.value !== null && <td>{preview(row.value)}</td>}
                     </tr>
@@ -87,17 +87,7 @@ export function CollectionView(props: {
     return (
         <>
             <div class="buttons member-tools">
-                <span class="search">
-                    <Icon name="search" />
-                    <input
-                        type="search"
-                        aria-label="Search this collection"
-                        placeholder={LABELS[type].searched}
-                        spellcheck={false}
-                        value={text}
-                        onInput={(event) => setText(event.currentTarget.value)}
-                    />
-                </span>
+                <Search label="Search this collection" placeholder={LABELS[type].searched} text={text} onText={setText} />
                 <select aria-label="Order" value={Number(is_reverse)} onChange={(event) => setReverse(event.currentTarget.value === "1")}>
                     {ORDERS[type].map((label, at) => (
                         <option key={label} value={at}>
@@ -108,9 +98,9 @@ export function CollectionView(props: {
             </div>
             <div class="buttons">
                 {may_write && type !== "stream" && (
-                    <button type="button" onClick={() => setOpened("new")}>
+                    <Button onClick={() => setOpened("new")}>
                         <Icon name="plus" /> Add {LABELS[type].noun}
-                    </button>
+                    </Button>
                 )}
                 {data !== null && <Pager pages={pages} n_rows={data.elements.length} next={data.next} />}
             </div>

@@ -8,7 +8,7 @@ import { capitalized } from "../format";
 import { fromField, toField } from "../keys/line-ends";
 import { ValueView } from "../keys/value-view";
 import { useAction } from "../ui/hooks";
-import { Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
 import { bodyField, LABELS, type Member, type MemberType } from "./members";
 
 interface Target {
@@ -65,9 +65,9 @@ export function AddMember({ query, type, onClose }: Target): JSX.Element {
                     <button type="submit" class="primary" disabled={busy}>
                         Add
                     </button>
-                    <button type="button" onClick={onClose}>
+                    <Button onClick={onClose}>
                         Cancel
-                    </button>
+                    </Button>
                 </div>
             </form>
         </Dialog>
@@ -77,9 +77,9 @@ export function AddMember({ query, type, onClose }: Target): JSX.Element {
 /** An index may now refer to another element, so only named members can be overwritten. */
 function Conflict({ type, overwrite }: { type: MemberType; overwrite: () => void }): JSX.Element {
     const button = (
-        <button type="button" class="danger" onClick={overwrite}>
+        <Button class="danger" onClick={overwrite}>
             Overwrite with my edit
-        </button>
+        </Button>
     );
     return (
         <Notice tone="warning" title="Another client changed this key" role="alert" actions={type === "list" ? undefined : button}>
@@ -126,9 +126,9 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
                         </button>
                     )}
                     {props.may_write && row.is_removable && (
-                        <button type="button" class="danger" disabled={busy} onClick={() => change({ action: "remove" }, type === "list")}>
+                        <Button class="danger" disabled={busy} onClick={() => change({ action: "remove" }, type === "list")}>
                             Remove
-                        </button>
+                        </Button>
                     )}
                 </div>
                 {error?.code === "CHANGED" ? (

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { number } from "../format";
+import { Button } from "../ui/parts";
 
 export const PAGE_ROWS = "50";
 
@@ -38,12 +39,12 @@ export function Pager({ pages, n_rows, next }: { pages: Pages; n_rows: number; n
             <span class="hint" role="status">
                 {n_rows > 0 ? `Rows ${number(pages.offset + 1)} to ${number(pages.offset + n_rows)}` : "No rows on this page"}
             </span>
-            <button type="button" disabled={pages.cursor === ""} onClick={pages.back}>
+            <Button disabled={pages.cursor === ""} onClick={pages.back}>
                 Previous
-            </button>
-            <button type="button" disabled={next === null} onClick={() => pages.forward(next ?? "", n_rows)}>
+            </Button>
+            <Button disabled={next === null} onClick={() => pages.forward(next ?? "", n_rows)}>
                 Next
-            </button>
+            </Button>
         </div>
     );
 }

@@ -7,7 +7,7 @@ import { get, send } from "../api/client";
 import type { Job, Queue } from "../api/types";
 import { dateAndTime, duration, number, plural } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
-import { Dialog, Failure, Waiting } from "../ui/parts";
+import { Button, Dialog, Failure, Radio, Waiting } from "../ui/parts";
 import { preview } from "./members";
 import { PAGE_ROWS, Pager, usePages } from "./pages";
 
@@ -41,12 +41,12 @@ function DeleteJob({ query, id, onClose }: { query: Record<string, Bytes>; id: B
             </p>
             <Failure error={error} />
             <div class="buttons">
-                <button type="button" class="danger" disabled={busy} onClick={() => void run(remove)}>
+                <Button class="danger" disabled={busy} onClick={() => void run(remove)}>
                     Delete
-                </button>
-                <button type="button" onClick={onClose}>
+                </Button>
+                <Button onClick={onClose}>
                     Cancel
-                </button>
+                </Button>
             </div>
         </Dialog>
     );
@@ -69,12 +69,12 @@ function JobItem({ job, state, actions }: { job: Job; state: State; actions: Job
             </div>
             {actions !== null && (
                 <div class="start">
-                    <button type="button" class="quiet" aria-label={`Retry ${toName(id)}`} onClick={() => actions.retry(id)}>
+                    <Button class="quiet" aria-label={`Retry ${toName(id)}`} onClick={() => actions.retry(id)}>
                         Retry
-                    </button>
-                    <button type="button" class="quiet" aria-label={`Delete ${toName(id)}`} onClick={() => actions.remove(id)}>
+                    </Button>
+                    <Button class="quiet" aria-label={`Delete ${toName(id)}`} onClick={() => actions.remove(id)}>
                         Delete
-                    </button>
+                    </Button>
                 </div>
             )}
         </li>
@@ -106,9 +106,9 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
         <>
             <div class="buttons">
                 {props.may_change && props.count > 0 && (
-                    <button type="button" disabled={retrying.busy} onClick={() => retry()}>
+                    <Button disabled={retrying.busy} onClick={() => retry()}>
                         {props.count > RETRY_BATCH ? `Retry the oldest ${number(RETRY_BATCH)}` : "Retry all"}
-                    </button>
+                    </Button>
                 )}
                 {data !== null && <Pager pages={pages} n_rows={data.jobs.length} next={data.next} />}
             </div>
@@ -136,12 +136,9 @@ export function QueueView({ query, may_write }: { query: Record<string, Bytes>; 
             <fieldset class="choice">
                 <legend class="hidden">Jobs to show</legend>
                 {STATES.map(([value, label]) => (
-                    <label key={value}>
-                        <input type="radio" name="state" checked={state === value} onChange={() => setState(value)} />
-                        <span>
-                            {label}: {number(data[value])}
-                        </span>
-                    </label>
+                    <Radio key={value} name="state" checked={state === value} onChange={() => setState(value)}>
+                        {label}: {number(data[value])}
+                    </Radio>
                 ))}
             </fieldset>
             <Jobs key={state} query={query} state={state} count={data[state]} may_change={may_write && state === "dead"} onChanged={reload} />

@@ -6,7 +6,7 @@ import { type Bytes, toName, toQuery } from "../api/bytes";
 import { ApiError, request, send } from "../api/client";
 import type { Database } from "../route";
 import { useAction } from "../ui/hooks";
-import { Dialog, Failure, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Notice, TextField } from "../ui/parts";
 import { useDatabase } from "./database";
 
 interface Source {
@@ -84,9 +84,9 @@ export function CopyKey(props: {
                     <button type="submit" class="primary" disabled={busy || is_same || toQuery(key) === ""}>
                         {verb}
                     </button>
-                    <button type="button" onClick={props.onClose}>
+                    <Button onClick={props.onClose}>
                         Cancel
-                    </button>
+                    </Button>
                 </div>
             </form>
         </Dialog>

@@ -7,7 +7,7 @@ import { get, send } from "../api/client";
 import type { KeyPage } from "../api/types";
 import { plural } from "../format";
 import { asApiError, useAction, useSettled } from "../ui/hooks";
-import { Dialog, Failure, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Notice, TextField } from "../ui/parts";
 import { useDatabase } from "./database";
 import { beginOf, patternOf } from "./key-list";
 
@@ -94,18 +94,18 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
             <Failure error={error} />
             <div class="buttons">
                 {busy ? (
-                    <button type="button" onClick={() => (is_stopped.current = true)}>
+                    <Button onClick={() => (is_stopped.current = true)}>
                         Stop
-                    </button>
+                    </Button>
                 ) : deleted === null ? (
-                    <button type="button" class="danger" disabled={!is_known} onClick={() => void start()}>
+                    <Button class="danger" disabled={!is_known} onClick={() => void start()}>
                         {is_known ? `Delete ${number}` : "Delete"}
-                    </button>
+                    </Button>
                 ) : null}
                 {!busy && (
-                    <button type="button" onClick={props.onClose}>
+                    <Button onClick={props.onClose}>
                         {deleted === null ? "Cancel" : "Done"}
-                    </button>
+                    </Button>
                 )}
             </div>
         </Dialog>

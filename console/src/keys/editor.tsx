@@ -6,7 +6,7 @@ import { type Bytes, toName } from "../api/bytes";
 import { send } from "../api/client";
 import { clock } from "../format";
 import { useAction } from "../ui/hooks";
-import { Failure, Field, Notice, TextField } from "../ui/parts";
+import { Button, Failure, Field, Notice, TextField } from "../ui/parts";
 import { useKept } from "../ui/kept";
 import { useDatabase } from "./database";
 import { ExpiryField, readExpiry } from "./expiry";
@@ -32,9 +32,9 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
                 )}
             </Field>
             {is_nested && (
-                <button type="button" class="quiet start" onClick={() => props.onText(tidy(json))}>
+                <Button class="quiet start" onClick={() => props.onText(tidy(json))}>
                     Format JSON
-                </button>
+                </Button>
             )}
         </>
     );
@@ -103,12 +103,12 @@ export function Editor(props: {
                     role="alert"
                     actions={
                         <>
-                            <button type="button" onClick={leave}>
+                            <Button onClick={leave}>
                                 Show the current value
-                            </button>
-                            <button type="button" class="danger" disabled={busy} onClick={() => void save(null)}>
+                            </Button>
+                            <Button class="danger" disabled={busy} onClick={() => void save(null)}>
                                 Overwrite with my edit
-                            </button>
+                            </Button>
                         </>
                     }
                 >
@@ -123,9 +123,9 @@ export function Editor(props: {
                         <button type="submit" class="primary" disabled={busy || !isChanged(draft)}>
                             {busy ? "Saving…" : "Save"}
                         </button>
-                        <button type="button" onClick={leave}>
+                        <Button onClick={leave}>
                             Cancel
-                        </button>
+                        </Button>
                     </div>
                 </>
             )}
@@ -143,12 +143,12 @@ export function PutAside(props: { draft: Draft; keep: (draft: Draft | null) => v
             role="status"
             actions={
                 <>
-                    <button type="button" data-focus onClick={() => keep({ ...draft, is_aside: false })}>
+                    <Button data-focus onClick={() => keep({ ...draft, is_aside: false })}>
                         Continue editing
-                    </button>
-                    <button type="button" class="quiet" onClick={() => keep(null)}>
+                    </Button>
+                    <Button class="quiet" onClick={() => keep(null)}>
                         Discard changes
-                    </button>
+                    </Button>
                 </>
             }
         />
@@ -224,13 +224,13 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
                 <button type="submit" class="primary" disabled={busy || key === "" || ttl_ms === undefined}>
                     {busy ? "Adding…" : "Add"}
                 </button>
-                <button type="button" onClick={props.onCancel}>
+                <Button onClick={props.onCancel}>
                     Cancel
-                </button>
+                </Button>
                 {draft !== null && (
-                    <button type="button" class="quiet" onClick={() => keep(null)}>
+                    <Button class="quiet" onClick={() => keep(null)}>
                         Clear
-                    </button>
+                    </Button>
                 )}
             </div>
         </form>

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 
 import { duration, parseDuration } from "../format";
 import { useAction, useNow } from "../ui/hooks";
-import { Failure, TextField } from "../ui/parts";
+import { Button, Failure, TextField } from "../ui/parts";
 
 /** Parses the field into milliseconds. Returns null for no expiry, and undefined for invalid text. */
 export function readExpiry(text: string): number | null | undefined {
@@ -40,14 +40,13 @@ export function Expiry(props: {
             <>
                 {left_ms === null ? "never" : left_ms > 0 ? `in ${duration(left_ms)}` : "now"}{" "}
                 {props.may_write && (
-                    <button
-                        type="button"
+                    <Button
                         class="quiet inline"
                         aria-label="Change the expiry"
                         onClick={() => setText("")}
                     >
                         change
-                    </button>
+                    </Button>
                 )}
             </>
         );
@@ -71,9 +70,9 @@ export function Expiry(props: {
                 <button type="submit" class="primary" disabled={busy || ttl_ms === undefined}>
                     Set
                 </button>
-                <button type="button" onClick={() => setText(null)}>
+                <Button onClick={() => setText(null)}>
                     Cancel
-                </button>
+                </Button>
             </div>
             <Failure error={error} />
         </form>

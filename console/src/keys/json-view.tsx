@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { toShown } from "../api/bytes";
 import { plural } from "../format";
+import { Button } from "../ui/parts";
 import type { Json } from "./json";
 
 const OPEN_DEPTH = 3;
@@ -48,9 +49,9 @@ function Nested(props: { name: string | null; json: Json; depth: number }): JSX.
                         <JsonView key={at} name={name} json={child} depth={depth + 1} />
                     ))}
                     {children.length > shown && (
-                        <button type="button" class="quiet" onClick={() => setShown(shown + 10 * SHOWN)}>
+                        <Button class="quiet" onClick={() => setShown(shown + 10 * SHOWN)}>
                             {plural(children.length - shown, "more", "more")}
-                        </button>
+                        </Button>
                     )}
                 </div>
             )}

@@ -8,7 +8,7 @@ import type { KeyPage } from "../api/types";
 import { typeName } from "../collections/members";
 import { bytes, duration } from "../format";
 import { AGAIN_MS, asApiError, useNow } from "../ui/hooks";
-import { Empty, Failure, Icon } from "../ui/parts";
+import { Button, Empty, Failure, Icon } from "../ui/parts";
 import { type Scroller, VirtualRows } from "../ui/virtual-rows";
 import { useDatabase } from "./database";
 import { type Entry, restOf, type Row, Tree } from "./tree";
@@ -106,9 +106,9 @@ function More({ row, retry }: { row: Row; retry: () => void }): JSX.Element {
     return (
         <div class="row more" role="treeitem" aria-level={depth + 1} style={{ "--depth": depth }}>
             {state === "failed" ? (
-                <button type="button" class="quiet" onClick={retry}>
+                <Button class="quiet" onClick={retry}>
                     Cannot load the remaining keys. Try again
-                </button>
+                </Button>
             ) : (
                 <span class="name">Reading…</span>
             )}

@@ -13,7 +13,7 @@ import { download } from "../ui/download";
 import { go, link } from "../route";
 import { useAction, useLoaded } from "../ui/hooks";
 import { useKept } from "../ui/kept";
-import { Copy, Dialog, Empty, Failure, Waiting } from "../ui/parts";
+import { Button, Copy, Dialog, Empty, Failure, Waiting } from "../ui/parts";
 import type { Change } from "./changes";
 import { CopyKey } from "./copy-key";
 import { useDatabase } from "./database";
@@ -54,8 +54,7 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
             <p class="code wraps">{toName(props.name)}</p>
             <Failure error={error} />
             <div class="buttons">
-                <button
-                    type="button"
+                <Button
                     class="danger"
                     disabled={busy}
                     onClick={() =>
@@ -67,10 +66,10 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
                     }
                 >
                     Delete
-                </button>
-                <button type="button" onClick={props.onClose}>
+                </Button>
+                <Button onClick={props.onClose}>
                     Keep it
-                </button>
+                </Button>
             </div>
         </Dialog>
     );
@@ -205,31 +204,30 @@ export function KeyPanel(props: {
                 <>
                     <div class="buttons">
                         {props.may_write && typeof value === "string" && draft === null && (
-                            <button type="button" data-focus disabled={data === old} onClick={() => keep(newDraft(value, version))}>
+                            <Button data-focus disabled={data === old} onClick={() => keep(newDraft(value, version))}>
                                 Edit
-                            </button>
+                            </Button>
                         )}
                         {type === undefined && (
-                            <button
-                                type="button"
+                            <Button
                                 disabled={saving.busy}
                                 onClick={() => void saving.run(() => download("value", query, toShown(name)))}
                             >
                                 Download
-                            </button>
+                            </Button>
                         )}
                         {typeof value === "string" && <Copy text={value} label="Copy value" />}
                         {props.may_write && (
                             <>
-                                <button type="button" onClick={() => setDialog("copy")}>
+                                <Button onClick={() => setDialog("copy")}>
                                     Duplicate
-                                </button>
-                                <button type="button" onClick={() => setDialog("rename")}>
+                                </Button>
+                                <Button onClick={() => setDialog("rename")}>
                                     Rename
-                                </button>
-                                <button type="button" class="danger" onClick={() => setDialog("delete")}>
+                                </Button>
+                                <Button class="danger" onClick={() => setDialog("delete")}>
                                     Delete
-                                </button>
+                                </Button>
                             </>
                         )}
                     </div>

@@ -8,7 +8,7 @@ import type { Project, Session } from "../api/types";
 import { ProjectHead } from "../projects/project-head";
 import { go, link, type Shown } from "../route";
 import { useLoaded, useSettled, useTitle } from "../ui/hooks";
-import { Empty, Failure, Icon, Waiting } from "../ui/parts";
+import { Button, Empty, Failure, Icon, Search, Waiting } from "../ui/parts";
 import { ChangesView } from "./changes-view";
 import { useDatabase } from "./database";
 import { NewKey } from "./editor";
@@ -72,17 +72,7 @@ function Tools(props: {
 }): JSX.Element {
     return (
         <div class="tools" role="search">
-            <span class="search">
-                <Icon name="search" />
-                <input
-                    type="search"
-                    aria-label="Find keys"
-                    placeholder="Part of a key, or user:*:name"
-                    spellcheck={false}
-                    value={props.filter}
-                    onInput={(event) => props.onFilter(event.currentTarget.value)}
-                />
-            </span>
+            <Search label="Find keys" placeholder="Part of a key, or user:*:name" text={props.filter} onText={props.onFilter} />
             <select
                 aria-label="Folders"
                 value={props.delimiter}
@@ -94,12 +84,12 @@ function Tools(props: {
                     </option>
                 ))}
             </select>
-            <button type="button" aria-pressed={props.is_on} class="live" onClick={props.onSwitch}>
+            <Button aria-pressed={props.is_on} class="live" onClick={props.onSwitch}>
                 Live
-            </button>
-            <button type="button" class="quiet square" aria-label="Reload the keys" onClick={props.onReload}>
+            </Button>
+            <Button class="quiet square" aria-label="Reload the keys" onClick={props.onReload}>
                 <Icon name="refresh" />
-            </button>
+            </Button>
         </div>
     );
 }
@@ -166,17 +156,17 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                             Changes
                         </a>
                         {session.may.write && (
-                            <button type="button" class="quiet" onClick={() => setDialog("import")}>
+                            <Button class="quiet" onClick={() => setDialog("import")}>
                                 Import
-                            </button>
+                            </Button>
                         )}
-                        <button type="button" class="quiet" onClick={() => setDialog("export")}>
+                        <Button class="quiet" onClick={() => setDialog("export")}>
                             Export
-                        </button>
+                        </Button>
                         {session.may.write && (
-                            <button type="button" class="quiet" onClick={() => setDialog("delete")}>
+                            <Button class="quiet" onClick={() => setDialog("delete")}>
                                 Delete keys
-                            </button>
+                            </Button>
                         )}
                     </footer>
                 </section>

@@ -6,7 +6,7 @@ import { type Bytes, toQuery } from "../api/bytes";
 import { stream } from "../api/client";
 import { bytes } from "../format";
 import { useLoaded } from "../ui/hooks";
-import { Failure, Waiting } from "../ui/parts";
+import { Button, Failure, Waiting } from "../ui/parts";
 import { useDatabase } from "./database";
 import { decode } from "./tree";
 import { ValueView } from "./value-view";
@@ -57,9 +57,9 @@ export function LargeValue(props: { project: string; name: Bytes; version: numbe
             <p class="hint">
                 The first {bytes(Math.min(wanted, size))} of {bytes(size)}.{" "}
                 {wanted < size && (
-                    <button type="button" class="quiet inline" onClick={() => setWanted(wanted * GROWTH)}>
+                    <Button class="quiet inline" onClick={() => setWanted(wanted * GROWTH)}>
                         Show more
-                    </button>
+                    </Button>
                 )}
             </p>
             {data === null ? <Waiting /> : <ValueView value={textOf(data)} />}

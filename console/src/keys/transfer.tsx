@@ -6,7 +6,7 @@ import { send } from "../api/client";
 import { bytes, plural } from "../format";
 import { download } from "../ui/download";
 import { useAction } from "../ui/hooks";
-import { Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Notice, Radio, TextField } from "../ui/parts";
 import { useDatabase } from "./database";
 
 interface Counted {
@@ -101,12 +101,9 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                 <fieldset class="options">
                     <legend>Format</legend>
                     {FORMATS.map(([value, label, hint]) => (
-                        <label key={value}>
-                            <input type="radio" name="format" checked={format === value} onChange={() => setFormat(value)} />
-                            <span>
-                                {label} <span class="hint">{hint}</span>
-                            </span>
-                        </label>
+                        <Radio key={value} name="format" checked={format === value} onChange={() => setFormat(value)}>
+                            {label} <span class="hint">{hint}</span>
+                        </Radio>
                     ))}
                 </fieldset>
                 <TextField
@@ -168,9 +165,9 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                 <Doubts counted={done} />
                 <Evictions counted={done} />
                 <div class="buttons">
-                    <button type="button" class="primary" onClick={props.onClose}>
+                    <Button class="primary" onClick={props.onClose}>
                         Done
-                    </button>
+                    </Button>
                 </div>
             </Dialog>
         );
@@ -196,18 +193,9 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                 <fieldset class="options">
                     <legend>Import strategy</legend>
                     {STRATEGIES.map(([value, label, hint]) => (
-                        <label key={value}>
-                            <input
-                                type="radio"
-                                name="strategy"
-                                checked={strategy === value}
-                                disabled={busy}
-                                onChange={() => check(file, value)}
-                            />
-                            <span>
-                                {label} <span class="hint">{hint}</span>
-                            </span>
-                        </label>
+                        <Radio key={value} name="strategy" checked={strategy === value} disabled={busy} onChange={() => check(file, value)}>
+                            {label} <span class="hint">{hint}</span>
+                        </Radio>
                     ))}
                 </fieldset>
                 <fieldset disabled={busy}>{choice}</fieldset>

@@ -4,6 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 
 import { type Bytes, encode } from "../api/bytes";
 import { bytes, plural } from "../format";
+import { Button, Radio } from "../ui/parts";
 import { parseJson } from "./json";
 import { JsonView } from "./json-view";
 
@@ -29,9 +30,9 @@ function BytesView({ value }: { value: Uint8Array }): JSX.Element {
         <>
             <pre class="hex">{lines.join("\n")}</pre>
             {value.length > shown && (
-                <button type="button" class="quiet" onClick={() => setShown(shown * 8)}>
+                <Button class="quiet" onClick={() => setShown(shown * 8)}>
                     {bytes(value.length - shown)} more
-                </button>
+                </Button>
             )}
         </>
     );
@@ -51,10 +52,9 @@ export function ValueView({ value }: { value: Bytes }): JSX.Element {
             <fieldset class="choice small">
                 <legend class="hidden">Show the value as</legend>
                 {forms.map((one) => (
-                    <label key={one}>
-                        <input type="radio" name="form" checked={one === form} onChange={() => setWanted(one)} />
-                        <span>{one}</span>
-                    </label>
+                    <Radio key={one} name="form" checked={one === form} onChange={() => setWanted(one)}>
+                        {one}
+                    </Radio>
                 ))}
             </fieldset>
             <div class="shown" tabIndex={0} role="region" aria-label="Value">

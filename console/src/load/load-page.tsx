@@ -8,7 +8,7 @@ import { bytes, rate } from "../format";
 import { ProjectHead } from "../projects/project-head";
 import { databaseOf, link } from "../route";
 import { useLoaded, useTitle } from "../ui/hooks";
-import { Failure, Waiting } from "../ui/parts";
+import { Failure, Section, Waiting } from "../ui/parts";
 import { DatabaseLabel } from "./database-label";
 import { Prefixes } from "./prefixes";
 import { ScanStatus, useScan } from "./scan";
@@ -81,26 +81,21 @@ export function LoadPage({ name, session }: { name: string; session: Session }):
         <div class="settings looking">
             <ProjectHead name={name} project={data} session={session} page="load" />
             <Failure error={error} />
-            <section class="card full" aria-labelledby="commands">
-                <h2 id="commands">Commands</h2>
+            <Section id="commands" title="Commands" class="card full">
                 <Statistics project={name} every_ms={EVERY_MS} />
-            </section>
-            <section class="card" aria-labelledby="hot">
-                <h2 id="hot">Most requested keys</h2>
+            </Section>
+            <Section id="hot" title="Most requested keys" class="card">
                 <Hot project={name} />
-            </section>
-            <section class="card" aria-labelledby="prefixes">
-                <h2 id="prefixes">Usage by prefix</h2>
+            </Section>
+            <Section id="prefixes" title="Usage by prefix" class="card">
                 <Prefixes project={name} />
-            </section>
-            <section class="card" aria-labelledby="large">
-                <h2 id="large">Largest keys</h2>
+            </Section>
+            <Section id="large" title="Largest keys" class="card">
                 <Large project={name} />
-            </section>
-            <section class="card full" aria-labelledby="slow">
-                <h2 id="slow">Slow operations</h2>
+            </Section>
+            <Section id="slow" title="Slow operations" class="card full">
                 <SlowLog project={name} every_ms={EVERY_MS} />
-            </section>
+            </Section>
         </div>
     );
 }

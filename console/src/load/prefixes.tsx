@@ -6,7 +6,7 @@ import { type Bytes, either, toName, toQuery } from "../api/bytes";
 import { get } from "../api/client";
 import type { PrefixGroup, PrefixPage, PrefixTotals } from "../api/types";
 import { bytes, number, percent } from "../format";
-import { FiguresHead, Icon } from "../ui/parts";
+import { Button, FiguresHead, Icon } from "../ui/parts";
 import { DatabaseLabel, hasOtherDatabases } from "./database-label";
 import { ScanStatus, useScan } from "./scan";
 
@@ -58,9 +58,9 @@ function Databases({ databases, onOpen }: { databases: PrefixGroup[]; onOpen: (s
                 {databases.map((totals) => (
                     <tr key={totals.db}>
                         <th scope="row">
-                            <button type="button" class="quiet inline" onClick={() => onOpen({ prefix: "", db: String(totals.db) })}>
+                            <Button class="quiet inline" onClick={() => onOpen({ prefix: "", db: String(totals.db) })}>
                                 Database {totals.db}
-                            </button>
+                            </Button>
                         </th>
                         <Figures totals={totals} />
                     </tr>
@@ -98,9 +98,9 @@ function Breakdown({ project, scope, onOpen }: { project: string; scope: Scope; 
                             return (
                                 <tr key={`${db} ${toQuery(name)}`}>
                                     <th scope="row">
-                                        <button type="button" class="quiet inline code" onClick={() => onOpen({ prefix: name, db })}>
+                                        <Button class="quiet inline code" onClick={() => onOpen({ prefix: name, db })}>
                                             {toName(name)}
-                                        </button>
+                                        </Button>
                                         <DatabaseLabel entry={group} list={databases} />
                                     </th>
                                     <Figures totals={group} />
@@ -128,9 +128,9 @@ export function Prefixes({ project }: { project: string }): JSX.Element {
         <>
             {path.length > 0 && (
                 <p class="wraps">
-                    <button type="button" class="quiet inline" data-focus onClick={() => setPath(path.slice(0, -1))}>
+                    <Button class="quiet inline" data-focus onClick={() => setPath(path.slice(0, -1))}>
                         <Icon name="back" /> Back
-                    </button>{" "}
+                    </Button>{" "}
                     Keys of database {scope.db}
                     {scope.prefix !== "" && " that start with "}
                     <span class="code">{toName(scope.prefix)}</span>

@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import type { ApiError } from "../api/client";
 import { plural } from "../format";
 import { asApiError } from "../ui/hooks";
-import { Failure } from "../ui/parts";
+import { Button, Failure } from "../ui/parts";
 
 /** Each request takes a node up to half a second. */
 const REQUESTS_PER_ROUND = 10;
@@ -58,9 +58,9 @@ export function ScanStatus({ scan, n_keys }: { scan: Scan<Progress>; n_keys: num
                     {!is_done && " so far"}
                 </p>
                 {!scan.is_busy && !is_done && (
-                    <button type="button" onClick={scan.resume}>
+                    <Button onClick={scan.resume}>
                         Scan more keys
-                    </button>
+                    </Button>
                 )}
             </div>
             <Failure error={scan.error} />

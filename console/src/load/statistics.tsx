@@ -6,7 +6,7 @@ import { get } from "../api/client";
 import type { CommandStats, ProjectStats } from "../api/types";
 import { clock, latency, number, percent, plural, rate } from "../format";
 import { useLoaded } from "../ui/hooks";
-import { Failure, FiguresHead, Waiting } from "../ui/parts";
+import { Button, Failure, FiguresHead, Waiting } from "../ui/parts";
 
 const SHOWN = 6;
 
@@ -97,9 +97,9 @@ export function Statistics({ project, every_ms }: { project: string; every_ms: n
                     Counted on {plural(nodes, "node")} since {clock(since_ms)}, in all databases. The scans of this console count as BROWSE.
                 </p>
                 {commands.length > notable.length && (
-                    <button type="button" class="quiet inline" onClick={() => setShowsAll(!shows_all)}>
+                    <Button class="quiet inline" onClick={() => setShowsAll(!shows_all)}>
                         {shows_all ? "Show fewer" : `Show all ${commands.length} commands`}
-                    </button>
+                    </Button>
                 )}
             </div>
         </>

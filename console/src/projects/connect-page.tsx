@@ -6,7 +6,7 @@ import { get, restUrl } from "../api/client";
 import type { Addresses, Session } from "../api/types";
 import { link } from "../route";
 import { useLoaded } from "../ui/hooks";
-import { Copy, Failure, Waiting } from "../ui/parts";
+import { Copy, Failure, Radio, Waiting } from "../ui/parts";
 import { EXAMPLES } from "./examples";
 import { ProjectTab } from "./project-tab";
 
@@ -24,10 +24,9 @@ function Connect({ name, session }: { name: string; session: Session }): JSX.Ele
             <fieldset class="choice">
                 <legend>Client</legend>
                 {EXAMPLES.map((each) => (
-                    <label key={each.name}>
-                        <input type="radio" name="client" checked={each === example} onChange={() => setExample(each)} />
-                        <span>{each.name}</span>
-                    </label>
+                    <Radio key={each.name} name="client" checked={each === example} onChange={() => setExample(each)}>
+                        {each.name}
+                    </Radio>
                 ))}
             </fieldset>
             <ol class="steps">

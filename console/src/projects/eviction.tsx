@@ -6,7 +6,7 @@ import { get, send } from "../api/client";
 import type { Limits } from "../api/types";
 import { DATABASES } from "../route";
 import { useAction } from "../ui/hooks";
-import { Dialog, Failure, Field, Notice } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Notice } from "../ui/parts";
 
 export const EVICTION_SETTING = "maxmemory_policy";
 const NONE = "noeviction";
@@ -88,9 +88,9 @@ export function EvictionDialog(props: { name: string; limits: Limits; policies: 
                     <button type="submit" class="primary" disabled={busy || !is_changed || (policy !== NONE && !is_confirmed)}>
                         Save
                     </button>
-                    <button type="button" onClick={props.onClose}>
+                    <Button onClick={props.onClose}>
                         Cancel
-                    </button>
+                    </Button>
                 </div>
             </form>
         </Dialog>

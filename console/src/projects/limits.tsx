@@ -6,8 +6,9 @@ import { get, send } from "../api/client";
 import type { Limits, Project, Setting } from "../api/types";
 import { bytes, number } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
-import { Dialog, Failure, Meter, NEARLY_FULL, TextField, Waiting } from "../ui/parts";
+import { Button, Dialog, Failure, NEARLY_FULL, Radio, Section, TextField, Waiting } from "../ui/parts";
 import { EVICTION_SETTING, EvictionDialog, EvictionSummary } from "./eviction";
+import { QuotaMeter } from "./project-head";
 
 const STATES = {
     active: { label: "Active", tone: "good", effect: "Clients can read, and write within the quota." },
@@ -61,10 +62,9 @@ function SettingField(props: { setting: Setting; limits: Limits; text: string; o
             <fieldset class="choice">
                 <legend>{setting.label}</legend>
                 {["", ...choices].map((each) => (
-                    <label key={each}>
-                        <input type="radio" name={setting.name} checked={each === text} onChange={() => onText(each)} />
-                        <span>{each === "" ? `Default (${fallback})` : each}</span>
-                    </label>
+                    <Radio key={each} name={setting.name} checked={each === text} onChange={() => onText(each)}>
+                        {each === "" ? `Default (${fallback})` : each}
+                    </Radio>
                 ))}
             </fieldset>
         );
@@ -107,10 +107,9 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
                 <fieldset class="choice">
                     <legend>State</legend>
                     {(["active", "readonly", "suspended"] as const).map((each) => (
-                        <label key={each}>
-                            <input type="radio" name="state" checked={each === (state ?? limits.state)} onChange={() => setState(each)} />
-                            <span>{STATES[each].label}</span>
-                        </label>
+                        <Radio key={each} name="state" checked={each === (state ?? limits.state)} onChange={() => setState(each)}>
+                            {STATES[each].label}
+                        </Radio>
                     ))}
                 </fieldset>
                 <p class="hint">{STATES[state ?? limits.state].effect}</p>
@@ -128,9 +127,9 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
                     <button type="submit" class="primary" disabled={busy || !can_save}>
                         Save
                     </button>
-                    <button type="button" onClick={props.onClose}>
+                    <Button onClick={props.onClose}>
                         Cancel
-                    </button>
+                    </Button>
                 </div>
             </form>
         </Dialog>
@@ -184,28 +183,19 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
         reload();
     };
     return (
-        <section class="card" aria-labelledby="limits">
-            <h2 id="limits">Quota and limits</h2>
-            {project !== null && (
-                <Meter
-                    label="Stored"
-                    used={project.used_bytes}
-                    evictable={project.evictable_bytes}
-                    limit={project.quota_bytes}
-                    text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
-                />
-            )}
+        <Section id="limits" title="Quota and limits" class="card">
+            {project !== null && <QuotaMeter label="Stored" project={project} />}
             <Failure error={error} />
             {data === null ? error === null && <Waiting /> : <LimitList {...data} project={project} />}
             {data !== null && props.may_change && (
                 <div class="buttons">
-                    <button type="button" onClick={() => setEditing("limits")}>
+                    <Button onClick={() => setEditing("limits")}>
                         Change the limits…
-                    </button>
+                    </Button>
                     {policies !== undefined && (
-                        <button type="button" onClick={() => setEditing("eviction")}>
+                        <Button onClick={() => setEditing("eviction")}>
                             Change an eviction policy…
-                        </button>
+                        </Button>
                     )}
                 </div>
             )}
@@ -213,6 +203,6 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
             {data !== null && policies !== undefined && editing === "eviction" && (
                 <EvictionDialog name={name} limits={data.limits} policies={policies} onClose={close} />
             )}
-        </section>
+        </Section>
     );
 }

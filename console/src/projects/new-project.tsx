@@ -6,7 +6,7 @@ import { parseBytes } from "../format";
 import { readExpiry } from "../keys/expiry";
 import { go } from "../route";
 import { useAction } from "../ui/hooks";
-import { Dialog, Failure, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, TextField } from "../ui/parts";
 import { type Access, NewToken, TokenFields } from "./token-form";
 
 const NAME_BYTES = 128;
@@ -61,9 +61,9 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
             <Dialog title={`${name} was created`} onClose={open}>
                 <NewToken project={name} token={token} />
                 <div class="buttons">
-                    <button type="button" class="primary" onClick={open}>
+                    <Button class="primary" onClick={open}>
                         I have copied it
-                    </button>
+                    </Button>
                 </div>
             </Dialog>
         );

@@ -15,6 +15,18 @@ function hasDatabase(tab: Tab): boolean {
     return DATABASE_TABS.some((each) => each === tab);
 }
 
+export function QuotaMeter({ label, project }: { label: string; project: Project }): JSX.Element {
+    return (
+        <Meter
+            label={label}
+            used={project.used_bytes}
+            evictable={project.evictable_bytes}
+            limit={project.quota_bytes}
+            text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
+        />
+    );
+}
+
 export function ProjectHead(props: {
     name: string;
     project: Project | null;
@@ -44,13 +56,7 @@ export function ProjectHead(props: {
                             <strong>{rate(project.requests_per_second)}</strong> requests/s
                         </p>
                     )}
-                    <Meter
-                        label="Quota"
-                        used={project.used_bytes}
-                        evictable={project.evictable_bytes}
-                        limit={project.quota_bytes}
-                        text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
-                    />
+                    <QuotaMeter label="Quota" project={project} />
                 </div>
             )}
             <nav aria-label="Project" class="tabs">

@@ -9,7 +9,7 @@ import { AffectedProjects } from "../cluster/impact";
 import { bytes, number, numbered, plural, rate } from "../format";
 import { go } from "../route";
 import { asApiError, useSettled, useTitle } from "../ui/hooks";
-import { Empty, Failure, Icon, Notice, Waiting } from "../ui/parts";
+import { Button, Empty, Failure, Icon, Notice, Search, Waiting } from "../ui/parts";
 import { type Scroller, VirtualRows } from "../ui/virtual-rows";
 import { NewProject } from "./new-project";
 
@@ -171,21 +171,11 @@ export function ProjectsPage({ session }: { session: Session }): JSX.Element {
                 <span class="hint" role="status">
                     {list !== null && (list.search === "" ? number(list.found) : `${number(list.found)} found`)}
                 </span>
-                <span class="search">
-                    <Icon name="search" />
-                    <input
-                        type="search"
-                        aria-label="Find a project"
-                        placeholder="Part of the name"
-                        spellcheck={false}
-                        value={search}
-                        onInput={(event) => setSearch(event.currentTarget.value)}
-                    />
-                </span>
+                <Search label="Find a project" placeholder="Part of the name" text={search} onText={setSearch} />
                 {session.may.create && (
-                    <button type="button" class="primary" onClick={() => setCreating(true)}>
+                    <Button class="primary" onClick={() => setCreating(true)}>
                         <Icon name="plus" /> New project
-                    </button>
+                    </Button>
                 )}
             </header>
             <Failure error={error} />

@@ -8,7 +8,7 @@ import { bytes, dateAndTime, parseBytes, plural } from "../format";
 import { readExpiry } from "../keys/expiry";
 import { go, link } from "../route";
 import { useAction, useLoaded, useTitle } from "../ui/hooks";
-import { Dialog, Empty, Failure, Notice, TextField, Waiting } from "../ui/parts";
+import { Button, Dialog, Empty, Failure, Notice, Section, TextField, Waiting } from "../ui/parts";
 import { QuotaField } from "./new-project";
 import { ProjectHead } from "./project-head";
 import { type Access, NewToken, TokenFields } from "./token-form";
@@ -64,13 +64,13 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
                 {token.expires_at_ms === null ? "never expires" : `expires ${dateAndTime(token.expires_at_ms)}`}
             </span>
             {is_sure ? (
-                <button type="button" class="danger" disabled={busy} onClick={() => void revoke()}>
+                <Button class="danger" disabled={busy} onClick={() => void revoke()}>
                     Revoke it now
-                </button>
+                </Button>
             ) : (
-                <button type="button" class="quiet" aria-label={`Revoke ${token.id}`} onClick={() => setSure(true)}>
+                <Button class="quiet" aria-label={`Revoke ${token.id}`} onClick={() => setSure(true)}>
                     Revoke
-                </button>
+                </Button>
             )}
             <Failure error={error} />
         </li>
@@ -121,15 +121,15 @@ function Tokens({ project }: { project: string }): JSX.Element {
                         <button type="submit" class="primary" disabled={adding.busy || expires_ms === undefined}>
                             Create the token
                         </button>
-                        <button type="button" onClick={() => setAdding(false)}>
+                        <Button onClick={() => setAdding(false)}>
                             Cancel
-                        </button>
+                        </Button>
                     </div>
                 </form>
             ) : (
-                <button type="button" class="start" data-focus onClick={() => setAdding(true)}>
+                <Button class="start" data-focus onClick={() => setAdding(true)}>
                     New token
-                </button>
+                </Button>
             )}
         </>
     );
@@ -164,9 +164,9 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
                     <button type="submit" class="danger" disabled={busy || typed !== project.name}>
                         Delete the project
                     </button>
-                    <button type="button" onClick={onClose}>
+                    <Button onClick={onClose}>
                         Keep it
-                    </button>
+                    </Button>
                 </div>
             </form>
         </Dialog>
@@ -190,25 +190,22 @@ export function SettingsPage({ name, session }: { name: string; session: Session
             <ProjectHead name={name} project={data} session={session} page="settings" />
             <Failure error={error} />
             {may.tokens && (
-                <section class="card" aria-labelledby="tokens">
-                    <h2 id="tokens">Tokens</h2>
+                <Section id="tokens" title="Tokens" class="card">
                     <Tokens project={name} />
-                </section>
+                </Section>
             )}
             {may.quota && data !== null && (
-                <section class="card" aria-labelledby="quota">
-                    <h2 id="quota">Quota</h2>
+                <Section id="quota" title="Quota" class="card">
                     <Quota key={data.quota_bytes} project={data} onDone={reload} />
-                </section>
+                </Section>
             )}
             {may.delete && data !== null && (
-                <section class="card" aria-labelledby="end">
-                    <h2 id="end">Delete the project</h2>
+                <Section id="end" title="Delete the project" class="card">
                     <p class="hint">Deletes all of its keys and tokens on all nodes.</p>
-                    <button type="button" class="danger start" onClick={() => setDeleting(true)}>
+                    <Button class="danger start" onClick={() => setDeleting(true)}>
                         Delete the project…
-                    </button>
-                </section>
+                    </Button>
+                </Section>
             )}
             {is_deleting && data !== null && <Delete project={data} onClose={() => setDeleting(false)} />}
         </div>

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 
 import { restUrl } from "../api/client";
 import { ExpiryField } from "../keys/expiry";
-import { Copy, Notice } from "../ui/parts";
+import { Copy, Notice, Radio } from "../ui/parts";
 
 export type Access = "readwrite" | "readonly";
 
@@ -23,16 +23,9 @@ export function TokenFields(props: {
             <fieldset class="choice">
                 <legend>Token access</legend>
                 {ACCESS.map(([value, label]) => (
-                    <label key={value}>
-                        <input
-                            type="radio"
-                            data-focus
-                            name="access"
-                            checked={props.access === value}
-                            onChange={() => props.onAccess(value)}
-                        />
-                        <span>{label}</span>
-                    </label>
+                    <Radio key={value} data-focus name="access" checked={props.access === value} onChange={() => props.onAccess(value)}>
+                        {label}
+                    </Radio>
                 ))}
             </fieldset>
             <ExpiryField label="Token expires after" text={props.expiry} onText={props.onExpiry} />

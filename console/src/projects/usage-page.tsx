@@ -6,7 +6,7 @@ import { get } from "../api/client";
 import type { Session, UsageDay } from "../api/types";
 import { bytes, latency, number } from "../format";
 import { useLoaded } from "../ui/hooks";
-import { Failure, Waiting } from "../ui/parts";
+import { Failure, Radio, Waiting } from "../ui/parts";
 import { axisTop, Scale } from "../ui/scale";
 import { LimitsCard } from "./limits";
 import { ProjectTab } from "./project-tab";
@@ -102,10 +102,9 @@ function Usage({ name }: { name: string }): JSX.Element {
                 <fieldset class="choice small">
                     <legend class="hidden">Time range</legend>
                     {RANGES.map((days) => (
-                        <label key={days}>
-                            <input type="radio" name="range" checked={days === range} onChange={() => setRange(days)} />
-                            <span>{days} days</span>
-                        </label>
+                        <Radio key={days} name="range" checked={days === range} onChange={() => setRange(days)}>
+                            {days} days
+                        </Radio>
                     ))}
                 </fieldset>
             </header>

@@ -7,7 +7,7 @@ import { ApiError, request } from "../api/client";
 import type { Session } from "../api/types";
 import { useDatabase } from "../keys/database";
 import { ProjectTab } from "../projects/project-tab";
-import { Dialog } from "../ui/parts";
+import { Button, Dialog } from "../ui/parts";
 import { splitLine, warningFor } from "./command-line";
 import { Hints } from "./hints";
 import { readReply, type Reply } from "./reply";
@@ -86,12 +86,12 @@ function Confirmation(props: { line: string; warning: string; onRun: () => void;
             <p class="code wraps">{toShown(props.line)}</p>
             <p class="wraps">{props.warning} Only a backup can restore them.</p>
             <div class="buttons">
-                <button type="button" class="danger" onClick={props.onRun}>
+                <Button class="danger" onClick={props.onRun}>
                     Run the command
-                </button>
-                <button type="button" onClick={props.onClose}>
+                </Button>
+                <Button onClick={props.onClose}>
                     Cancel
-                </button>
+                </Button>
             </div>
         </Dialog>
     );
@@ -161,9 +161,9 @@ function Prompt({ project, session }: { project: string; session: Session }): JS
                 <button type="submit" class="primary">
                     Run
                 </button>
-                <button type="button" disabled={!is_busy} onClick={stop}>
+                <Button disabled={!is_busy} onClick={stop}>
                     Stop
-                </button>
+                </Button>
             </form>
             <Hints id="syntax" line={line} />
             {question !== null && <Confirmation {...question} onRun={() => void run(question.line)} onClose={() => setQuestion(null)} />}

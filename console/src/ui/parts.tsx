@@ -1,5 +1,5 @@
 /** Small components that all pages share. */
-import type { ComponentChildren, InputHTMLAttributes, JSX } from "preact";
+import type { ButtonHTMLAttributes, ComponentChildren, InputHTMLAttributes, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
 import type { ApiError } from "../api/client";
@@ -26,6 +26,11 @@ export function Icon({ name }: { name: keyof typeof ICONS }): JSX.Element {
             <path d={ICONS[name]} />
         </svg>
     );
+}
+
+/** A button that does not submit its form. */
+export function Button(props: ButtonHTMLAttributes): JSX.Element {
+    return <button type="button" {...props} />;
 }
 
 export type Tone = "good" | "warning" | "critical" | "plain";
@@ -78,9 +83,9 @@ export function Failure({ error, retry }: { error: ApiError | null; retry?: () =
             role="alert"
             actions={
                 retry && (
-                    <button type="button" onClick={retry}>
+                    <Button onClick={retry}>
                         Try again
-                    </button>
+                    </Button>
                 )
             }
         >
@@ -177,9 +182,9 @@ export function Dialog(props: {
         >
             <header>
                 <h2 id={title_id}>{props.title}</h2>
-                <button type="button" class="quiet square" aria-label="Close" onClick={props.onClose}>
+                <Button class="quiet square" aria-label="Close" onClick={props.onClose}>
                     <Icon name="close" />
-                </button>
+                </Button>
             </header>
             {props.children}
         </dialog>
@@ -229,6 +234,50 @@ export function TextField(props: {
     );
 }
 
+/** A section that is named by its heading. */
+export function Section(props: { id: string; title: string; class?: string; children: ComponentChildren }): JSX.Element {
+    return (
+        <section class={props.class} aria-labelledby={props.id}>
+            <h2 id={props.id}>{props.title}</h2>
+            {props.children}
+        </section>
+    );
+}
+
+interface RadioProps {
+    name: string;
+    checked: boolean;
+    disabled?: boolean;
+    onChange: () => void;
+    children: ComponentChildren;
+}
+
+/** A radio button. `children` is its label, and the other properties are attributes of the input element. */
+export function Radio({ children, ...input }: RadioProps): JSX.Element {
+    return (
+        <label>
+            <input type="radio" {...input} />
+            <span>{children}</span>
+        </label>
+    );
+}
+
+export function Search(props: { label: string; placeholder: string; text: string; onText: (text: string) => void }): JSX.Element {
+    return (
+        <span class="search">
+            <Icon name="search" />
+            <input
+                type="search"
+                aria-label={props.label}
+                placeholder={props.placeholder}
+                spellcheck={false}
+                value={props.text}
+                onInput={(event) => props.onText(event.currentTarget.value)}
+            />
+        </span>
+    );
+}
+
 export function Copy({ text, label = "Copy" }: { text: string; label?: string }): JSX.Element {
     const [said, setSaid] = useState("");
     const copy = async (): Promise<void> => {
@@ -241,8 +290,8 @@ export function Copy({ text, label = "Copy" }: { text: string; label?: string })
         setTimeout(() => setSaid(""), 2500);
     };
     return (
-        <button type="button" class="quiet" onClick={() => void copy()}>
+        <Button class="quiet" onClick={() => void copy()}>
             <Icon name="copy" /> <span aria-live="polite">{said || label}</span>
-        </button>
+        </Button>
     );
 }
