@@ -33,7 +33,7 @@ export function SignIn(props: {
     const [secret, setSecret] = useState("");
     const { busy, error, run } = useAction();
     const has_name = kind === "project" || kind === "named";
-    const submit = (): Promise<void> =>
+    const submit = (): void =>
         run(async () => {
             const user = has_name ? name : kind;
             const session = await signIn(user, secret.trim());
@@ -45,7 +45,7 @@ export function SignIn(props: {
             class="card sign-in"
             onSubmit={(event) => {
                 event.preventDefault();
-                void submit();
+                submit();
             }}
         >
             <h1>Sign in</h1>

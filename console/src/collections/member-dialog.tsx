@@ -8,7 +8,7 @@ import { capitalized } from "../format";
 import { fromField, toField } from "../keys/line-ends";
 import { ValueView } from "../keys/value-view";
 import { useAction } from "../ui/hooks";
-import { Button, Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Form, Notice, TextField } from "../ui/parts";
 import { bodyField, LABELS, type Member, type MemberType } from "./members";
 
 interface Target {
@@ -49,13 +49,7 @@ export function AddMember({ query, type, onClose }: Target): JSX.Element {
     };
     return (
         <Dialog title={`New ${LABELS[type].noun}`} onClose={onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void run(add);
-                }}
-            >
+            <Form onSubmit={() => run(add)}>
                 {type !== "list" && (
                     <TextField label={LABELS[type].member} text={member} onText={setMember} input={{ class: "code", spellcheck: false }} />
                 )}
@@ -69,7 +63,7 @@ export function AddMember({ query, type, onClose }: Target): JSX.Element {
                         Cancel
                     </Button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }
@@ -96,7 +90,7 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
     const [text, setText] = useState(toField(original));
     const { busy, error, run } = useAction();
     const change = (fields: object, is_checked: boolean): void =>
-        void run(async () => {
+        run(async () => {
             const condition = is_checked ? { if_version: props.version } : {};
             await send("PATCH", "elements", query, { type, ...bodyField("member", row.member), ...fields, ...condition });
             onClose();
@@ -104,10 +98,8 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
     const save = (is_checked: boolean): void => change({ value: fromField(text, original) }, is_checked);
     return (
         <Dialog title={capitalized(row.is_removable ? LABELS[type].noun : type)} onClose={onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
+            <Form
+                onSubmit={() => {
                     if (is_editable) {
                         save(true);
                     }
@@ -136,7 +128,7 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
                 ) : (
                     <Failure error={error} />
                 )}
-            </form>
+            </Form>
         </Dialog>
     );
 }

@@ -41,7 +41,7 @@ function DeleteJob({ query, id, onClose }: { query: Record<string, Bytes>; id: B
             </p>
             <Failure error={error} />
             <div class="buttons">
-                <Button class="danger" disabled={busy} onClick={() => void run(remove)}>
+                <Button class="danger" disabled={busy} onClick={() => run(remove)}>
                     Delete
                 </Button>
                 <Button onClick={onClose}>
@@ -89,7 +89,7 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
     const { data, error, reload } = useLoaded(pages.cursor, load, QUEUE_POLL_MS);
     const retrying = useAction();
     const retry = (id?: Bytes): void =>
-        void retrying.run(async () => {
+        retrying.run(async () => {
             await send("POST", "queue/retry", id === undefined ? query : { ...query, id });
             reload();
             props.onChanged();

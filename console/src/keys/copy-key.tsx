@@ -6,7 +6,7 @@ import { type Bytes, toName, toQuery } from "../api/bytes";
 import { ApiError, request, send } from "../api/client";
 import type { Database } from "../route";
 import { useAction } from "../ui/hooks";
-import { Button, Dialog, Failure, Notice, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Form, Notice, TextField } from "../ui/parts";
 import { useDatabase } from "./database";
 
 interface Source {
@@ -56,15 +56,13 @@ export function CopyKey(props: {
     const verb = is_move ? "Rename" : "Duplicate";
     return (
         <Dialog title={`${verb} this key`} onClose={props.onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void run(async () => {
+            <Form
+                onSubmit={() =>
+                    run(async () => {
                         await copy(source, database, project, key, is_move);
                         props.onDone(project, key);
-                    });
-                }}
+                    })
+                }
             >
                 <p class="code wraps">{toName(source.name)}</p>
                 <TextField label="New name" text={key} onText={setKey} input={{ class: "code", spellcheck: false }} />
@@ -88,7 +86,7 @@ export function CopyKey(props: {
                         Cancel
                     </Button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

@@ -56,7 +56,7 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
         }
         return () => abort.abort();
     }, [project, settled]);
-    const start = (): Promise<void> =>
+    const start = (): void =>
         run(async () => {
             let sum = 0;
             let after: string | null = null;
@@ -98,7 +98,7 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
                         Stop
                     </Button>
                 ) : deleted === null ? (
-                    <Button class="danger" disabled={!is_known} onClick={() => void start()}>
+                    <Button class="danger" disabled={!is_known} onClick={start}>
                         {is_known ? `Delete ${number}` : "Delete"}
                     </Button>
                 ) : null}

@@ -6,7 +6,7 @@ import { type Bytes, toName } from "../api/bytes";
 import { send } from "../api/client";
 import { clock } from "../format";
 import { useAction } from "../ui/hooks";
-import { Button, Failure, Field, Notice, TextField } from "../ui/parts";
+import { Button, Failure, Field, Form, Notice, TextField } from "../ui/parts";
 import { useKept } from "../ui/kept";
 import { useDatabase } from "./database";
 import { ExpiryField, readExpiry } from "./expiry";
@@ -72,7 +72,7 @@ export function Editor(props: {
     const database = useDatabase();
     const { busy, error, run } = useAction();
     const was_json = useMemo(() => parseJson(draft.from) !== null, [draft.from]);
-    const save = (version: number | null): Promise<void> =>
+    const save = (version: number | null): void =>
         run(async () => {
             await send("PUT", "key", { project: props.project, ...database, key: props.name }, {
                 value: fromField(draft.text, draft.from),
@@ -88,13 +88,7 @@ export function Editor(props: {
     const is_conflict = error?.code === "CHANGED" || (props.has_changed && !busy);
     const conflict_at_ms = useMemo(() => Date.now(), [is_conflict]);
     return (
-        <form
-            class="editor"
-            onSubmit={(event) => {
-                event.preventDefault();
-                void save(draft.version);
-            }}
-        >
+        <Form onSubmit={() => save(draft.version)}>
             <Text text={draft.text} was_json={was_json} onText={(text) => keep({ ...draft, text })} />
             {is_conflict ? (
                 <Notice
@@ -106,7 +100,7 @@ export function Editor(props: {
                             <Button onClick={leave}>
                                 Show the current value
                             </Button>
-                            <Button class="danger" disabled={busy} onClick={() => void save(null)}>
+                            <Button class="danger" disabled={busy} onClick={() => save(null)}>
                                 Overwrite with my edit
                             </Button>
                         </>
@@ -129,7 +123,7 @@ export function Editor(props: {
                     </div>
                 </>
             )}
-        </form>
+        </Form>
     );
 }
 
@@ -172,7 +166,7 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
     useEffect(() => form.current?.querySelector("input")?.focus(), []);
     const { busy, error, run } = useAction();
     const ttl_ms = readExpiry(expiry);
-    const add = (): Promise<void> =>
+    const add = (): void =>
         run(async () => {
             const expires = typeof ttl_ms === "number" ? { ttl_ms } : {};
             if (file === null) {
@@ -190,7 +184,7 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
             class="editor"
             onSubmit={(event) => {
                 event.preventDefault();
-                void add();
+                add();
             }}
         >
             <h2>New key</h2>

@@ -58,7 +58,7 @@ export function Expiry(props: {
             onSubmit={(event) => {
                 event.preventDefault();
                 if (ttl_ms !== undefined) {
-                    void run(async () => {
+                    run(async () => {
                         await props.change(ttl_ms);
                         setText(null);
                     });

@@ -58,7 +58,7 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
                     class="danger"
                     disabled={busy}
                     onClick={() =>
-                        void run(async () => {
+                        run(async () => {
                             const query = { project: props.project, ...database, key: props.name, if_version: String(props.version) };
                             await send("DELETE", "key", query);
                             props.onClose();
@@ -211,7 +211,7 @@ export function KeyPanel(props: {
                         {type === undefined && (
                             <Button
                                 disabled={saving.busy}
-                                onClick={() => void saving.run(() => download("value", query, toShown(name)))}
+                                onClick={() => saving.run(() => download("value", query, toShown(name)))}
                             >
                                 Download
                             </Button>

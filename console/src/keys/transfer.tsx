@@ -6,7 +6,7 @@ import { send } from "../api/client";
 import { bytes, plural } from "../format";
 import { download } from "../ui/download";
 import { useAction } from "../ui/hooks";
-import { Button, Dialog, Failure, Field, Notice, Radio, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Form, Notice, Radio, TextField } from "../ui/parts";
 import { useDatabase } from "./database";
 
 interface Counted {
@@ -83,7 +83,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
     const [database, choice] = useDatabaseChoice();
     const [prefix, setPrefix] = useState("");
     const { busy, error, run } = useAction();
-    const save = (): Promise<void> =>
+    const save = (): void =>
         run(async () => {
             const name = `${project}.${FORMATS.find(([value]) => value === format)?.[3] ?? format}`;
             await download("export", { project, ...database, format, ...(prefix === "" ? {} : { prefix }) }, name);
@@ -91,13 +91,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
         });
     return (
         <Dialog title="Export keys" onClose={onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void save();
-                }}
-            >
+            <Form onSubmit={save}>
                 <fieldset class="options">
                     <legend>Format</legend>
                     {FORMATS.map(([value, label, hint]) => (
@@ -120,7 +114,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                         {busy ? "Reading the keys…" : "Export"}
                     </button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }
@@ -145,13 +139,13 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
         setChecked(null);
         clear();
         if (chosen !== null) {
-            void run(async () => {
+            run(async () => {
                 setChecked(await send<Counted>("POST", "import", { ...query, strategy: how, dry_run: "1" }, chosen));
             });
         }
     };
     useEffect(() => (file === null ? undefined : check(file)), [database["db"]]);
-    const start = (): Promise<void> =>
+    const start = (): void =>
         run(async () => {
             if (file !== null) {
                 setDone(await send<Counted>("POST", "import", query, file));
@@ -174,13 +168,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
     }
     return (
         <Dialog title="Import keys" onClose={props.onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void start();
-                }}
-            >
+            <Form onSubmit={start}>
                 <Field label="File" hint="an invoke-kv export, a CSV file, or a PostgreSQL, MySQL or SQLite table dump">
                     {(attributes) => (
                         <input
@@ -224,7 +212,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                         {busy ? "One moment…" : strategy === "replace" ? "Delete all keys, then import" : "Import"}
                     </button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

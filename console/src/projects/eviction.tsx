@@ -6,7 +6,7 @@ import { get, send } from "../api/client";
 import type { Limits } from "../api/types";
 import { DATABASES } from "../route";
 import { useAction } from "../ui/hooks";
-import { Button, Dialog, Failure, Field, Notice } from "../ui/parts";
+import { Button, Dialog, Failure, Field, Form, Notice } from "../ui/parts";
 
 export const EVICTION_SETTING = "maxmemory_policy";
 const NONE = "noeviction";
@@ -38,16 +38,14 @@ export function EvictionDialog(props: { name: string; limits: Limits; policies: 
     const is_changed = db !== "" && policy !== (current.get(db) ?? NONE);
     const choose = (database: string, chosen = current.get(database) ?? NONE): void =>
         setChoice({ db: database, policy: chosen, is_confirmed: false });
-    const save = (event: Event): void => {
-        event.preventDefault();
-        void run(async () => {
+    const save = (): void =>
+        run(async () => {
             await savePolicy(props.name, db, policy);
             props.onClose();
         });
-    };
     return (
         <Dialog title="Change an eviction policy" onClose={props.onClose}>
-            <form class="editor" onSubmit={save}>
+            <Form onSubmit={save}>
                 <Field label="Database" hint="The other databases keep their policies.">
                     {(attributes) => (
                         <select {...attributes} value={db} onChange={(event) => choose(event.currentTarget.value)}>
@@ -92,7 +90,7 @@ export function EvictionDialog(props: { name: string; limits: Limits; policies: 
                         Cancel
                     </Button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

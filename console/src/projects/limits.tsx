@@ -6,7 +6,7 @@ import { get, send } from "../api/client";
 import type { Limits, Project, Setting } from "../api/types";
 import { bytes, number } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
-import { Button, Dialog, Failure, NEARLY_FULL, Radio, Section, TextField, Waiting } from "../ui/parts";
+import { Button, Dialog, Failure, Form, NEARLY_FULL, Radio, Section, TextField, Waiting } from "../ui/parts";
 import { EVICTION_SETTING, EvictionDialog, EvictionSummary } from "./eviction";
 import { QuotaMeter } from "./project-head";
 
@@ -94,16 +94,14 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
     const { busy, error, run } = useAction();
     const changes = settings.filter(({ name }) => name in texts).map((each) => [each.name, parseValue(each, texts[each.name] ?? "")] as const);
     const can_save = (state !== undefined || changes.length > 0) && changes.every(([, value]) => value !== undefined);
-    const save = (event: Event): void => {
-        event.preventDefault();
-        void run(async () => {
+    const save = (): void =>
+        run(async () => {
             await send("PATCH", "project/limits", { name: props.name }, { state, ...Object.fromEntries(changes) });
             props.onClose();
         });
-    };
     return (
         <Dialog title="Change the limits" onClose={props.onClose}>
-            <form class="editor" onSubmit={save}>
+            <Form onSubmit={save}>
                 <fieldset class="choice">
                     <legend>State</legend>
                     {(["active", "readonly", "suspended"] as const).map((each) => (
@@ -131,7 +129,7 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
                         Cancel
                     </Button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

@@ -6,7 +6,7 @@ import { parseBytes } from "../format";
 import { readExpiry } from "../keys/expiry";
 import { go } from "../route";
 import { useAction } from "../ui/hooks";
-import { Button, Dialog, Failure, TextField } from "../ui/parts";
+import { Button, Dialog, Failure, Form, TextField } from "../ui/parts";
 import { type Access, NewToken, TokenFields } from "./token-form";
 
 const NAME_BYTES = 128;
@@ -43,7 +43,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
     const is_right =
         name !== "" && wrongName(name) === null && (quota.trim() === "" || quota_bytes !== null) && ends_ms !== undefined;
     const open = (): void => go({ name: "keys", project: name });
-    const create = (): Promise<void> =>
+    const create = (): void =>
         run(async () => {
             const made = await send<{ token?: string }>("POST", "projects", {}, {
                 name,
@@ -70,13 +70,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
     }
     return (
         <Dialog title="New project" onClose={onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void create();
-                }}
-            >
+            <Form onSubmit={create}>
                 <TextField
                     label="Name"
                     error={wrongName(name)}
@@ -102,7 +96,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
                         {busy ? "Creating…" : "Create"}
                     </button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

@@ -8,7 +8,7 @@ import { bytes, dateAndTime, parseBytes, plural } from "../format";
 import { readExpiry } from "../keys/expiry";
 import { go, link } from "../route";
 import { useAction, useLoaded, useTitle } from "../ui/hooks";
-import { Button, Dialog, Empty, Failure, Notice, Section, TextField, Waiting } from "../ui/parts";
+import { Button, Dialog, Empty, Failure, Form, Notice, Section, TextField, Waiting } from "../ui/parts";
 import { QuotaField } from "./new-project";
 import { ProjectHead } from "./project-head";
 import { type Access, NewToken, TokenFields } from "./token-form";
@@ -19,15 +19,13 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
     const quota_bytes = parseBytes(text);
     const is_changed = quota_bytes !== null && text !== bytes(project.quota_bytes);
     return (
-        <form
-            class="editor"
-            onSubmit={(event) => {
-                event.preventDefault();
-                void run(async () => {
+        <Form
+            onSubmit={() =>
+                run(async () => {
                     await send("PATCH", "project", { name: project.name }, { quota_bytes });
                     onDone();
-                });
-            }}
+                })
+            }
         >
             <QuotaField label="Maximum size of keys and values" text={text} hint={`in use: ${bytes(project.used_bytes)}`} onText={setText} />
             {is_changed && quota_bytes < project.used_bytes && (
@@ -43,7 +41,7 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
             <button type="submit" class="start" disabled={busy || !is_changed}>
                 Change the quota
             </button>
-        </form>
+        </Form>
     );
 }
 
@@ -51,7 +49,7 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
     const { token } = props;
     const [is_sure, setSure] = useState(false);
     const { busy, error, run } = useAction();
-    const revoke = (): Promise<void> =>
+    const revoke = (): void =>
         run(async () => {
             await send("DELETE", "tokens", { project: props.project, id: token.id });
             props.onDone();
@@ -64,7 +62,7 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
                 {token.expires_at_ms === null ? "never expires" : `expires ${dateAndTime(token.expires_at_ms)}`}
             </span>
             {is_sure ? (
-                <Button class="danger" disabled={busy} onClick={() => void revoke()}>
+                <Button class="danger" disabled={busy} onClick={revoke}>
                     Revoke it now
                 </Button>
             ) : (
@@ -87,7 +85,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
     const [expiry, setExpiry] = useState("");
     const adding = useAction();
     const expires_ms = readExpiry(expiry);
-    const add = (): Promise<void> =>
+    const add = (): void =>
         adding.run(async () => {
             const { token } = await send<{ token: string }>("POST", "tokens", { project }, { access, expires_ms });
             setMade(token);
@@ -108,13 +106,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
                 </ul>
             )}
             {is_adding ? (
-                <form
-                    class="editor"
-                    onSubmit={(event) => {
-                        event.preventDefault();
-                        void add();
-                    }}
-                >
+                <Form onSubmit={add}>
                     <TokenFields access={access} expiry={expiry} onAccess={setAccess} onExpiry={setExpiry} />
                     <Failure error={adding.error} />
                     <div class="buttons">
@@ -125,7 +117,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
                             Cancel
                         </Button>
                     </div>
-                </form>
+                </Form>
             ) : (
                 <Button class="start" data-focus onClick={() => setAdding(true)}>
                     New token
@@ -140,15 +132,13 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
     const { busy, error, run } = useAction();
     return (
         <Dialog title={`Delete ${project.name}?`} onClose={onClose}>
-            <form
-                class="editor"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    void run(async () => {
+            <Form
+                onSubmit={() =>
+                    run(async () => {
                         await send("DELETE", "project", { name: project.name });
                         go({ name: "projects" });
-                    });
-                }}
+                    })
+                }
             >
                 <p>
                     Its {plural(project.keys, "key")} and all tokens will be deleted immediately. Only a backup can restore them.
@@ -168,7 +158,7 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
                         Keep it
                     </Button>
                 </div>
-            </form>
+            </Form>
         </Dialog>
     );
 }

@@ -111,12 +111,12 @@ export function useSettled<T>(value: T, after_ms = 250): T {
 export function useAction(): {
     busy: boolean;
     error: ApiError | null;
-    run: (action: () => Promise<void>) => Promise<void>;
+    run: (action: () => Promise<void>) => void;
     clear: () => void;
 } {
     const [busy, setBusy] = useState(false);
     const [error, setError] = useState<ApiError | null>(null);
-    const run = async (action: () => Promise<void>): Promise<void> => {
+    const perform = async (action: () => Promise<void>): Promise<void> => {
         if (busy) {
             return;
         }
@@ -130,7 +130,7 @@ export function useAction(): {
             setBusy(false);
         }
     };
-    return { busy, error, run, clear: () => setError(null) };
+    return { busy, error, run: (action) => void perform(action), clear: () => setError(null) };
 }
 
 export function useTitle(title: string): void {

@@ -278,6 +278,21 @@ export function Search(props: { label: string; placeholder: string; text: string
     );
 }
 
+/** A form that calls `onSubmit` instead of loading another page. */
+export function Form(props: { onSubmit: () => void; children: ComponentChildren }): JSX.Element {
+    return (
+        <form
+            class="editor"
+            onSubmit={(event) => {
+                event.preventDefault();
+                props.onSubmit();
+            }}
+        >
+            {props.children}
+        </form>
+    );
+}
+
 export function Copy({ text, label = "Copy" }: { text: string; label?: string }): JSX.Element {
     const [said, setSaid] = useState("");
     const copy = async (): Promise<void> => {
