@@ -1,10 +1,9 @@
 /** Shows what can be restored: the periods that the archive covers, and the backups in the target. */
 import type { JSX } from "preact";
 
-import { get } from "../api/client";
 import type { Backup, BackupCatalog } from "../api/types";
 import { ago, bytes, dateAndTime, number, plural } from "../format";
-import { useLoaded } from "../ui/hooks";
+import { useGet } from "../ui/hooks";
 import { Failure, type Tone } from "../ui/parts";
 
 const EVERY_MS = 15_000;
@@ -87,7 +86,7 @@ function BackupTable({ backups }: { backups: Backup[] }): JSX.Element {
 }
 
 export function BackupCatalogView({ now_ms }: { now_ms: number }): JSX.Element | null {
-    const { data, error } = useLoaded("backups", (signal) => get<BackupCatalog>("backups", {}, { signal }), EVERY_MS);
+    const { data, error } = useGet<BackupCatalog>("backups", {}, EVERY_MS);
     if (data === null) {
         // Nodes of earlier releases lack the route, and the top of the page reports a lost connection.
         return error === null || error.status === 404 || error.status === 0 ? null : <Failure error={error} />;

@@ -3,10 +3,10 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { type Bytes, either, toName, toQuery } from "../api/bytes";
-import { get, send } from "../api/client";
+import { send } from "../api/client";
 import type { Job, Queue } from "../api/types";
 import { dateAndTime, duration, number, plural } from "../format";
-import { useAction, useLoaded } from "../ui/hooks";
+import { useAction, useGet } from "../ui/hooks";
 import { Button, Dialog, Failure, Radio, Waiting } from "../ui/parts";
 import { preview } from "./members";
 import { PAGE_ROWS, Pager, usePages } from "./pages";
@@ -84,9 +84,11 @@ function JobItem({ job, state, actions }: { job: Job; state: State; actions: Job
 function Jobs(props: { query: Record<string, Bytes>; state: State; count: number; may_change: boolean; onChanged: () => void }): JSX.Element {
     const { query, state } = props;
     const pages = usePages();
-    const load = (signal: AbortSignal): Promise<{ jobs: Job[]; next: string | null }> =>
-        get("queue/jobs", { ...query, state, limit: PAGE_ROWS, after: pages.cursor }, { signal });
-    const { data, error, reload } = useLoaded(pages.cursor, load, QUEUE_POLL_MS);
+    const { data, error, reload } = useGet<{ jobs: Job[]; next: string | null }>(
+        "queue/jobs",
+        { ...query, state, limit: PAGE_ROWS, after: pages.cursor },
+        QUEUE_POLL_MS,
+    );
     const retrying = useAction();
     const retry = (id?: Bytes): void =>
         retrying.run(async () => {
@@ -125,7 +127,7 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
 }
 
 export function QueueView({ query, may_write }: { query: Record<string, Bytes>; may_write: boolean }): JSX.Element {
-    const { data, error, reload } = useLoaded("", (signal) => get<Queue>("queue", query, { signal }), QUEUE_POLL_MS);
+    const { data, error, reload } = useGet<Queue>("queue", query, QUEUE_POLL_MS);
     const [state, setState] = useState<State>("dead");
     if (data === null) {
         return error === null ? <Waiting /> : <Failure error={error} />;

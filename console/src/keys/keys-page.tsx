@@ -3,11 +3,10 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import type { Bytes } from "../api/bytes";
-import { get } from "../api/client";
 import type { Project, Session } from "../api/types";
 import { ProjectHead } from "../projects/project-head";
 import { go, link, type Shown } from "../route";
-import { useLoaded, useSettled, useTitle } from "../ui/hooks";
+import { useGet, useSettled, useTitle } from "../ui/hooks";
 import { Button, Empty, Failure, Icon, Search, Waiting } from "../ui/parts";
 import { ChangesView } from "./changes-view";
 import { useDatabase } from "./database";
@@ -98,7 +97,7 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
     const { name, shown, session } = props;
     const database = useDatabase();
     useTitle(name);
-    const project = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), EVERY_MS);
+    const project = useGet<Project>("project", { name }, EVERY_MS);
     const [filter, setFilter] = useState("");
     const [delimiter, setDelimiter] = useState<string>(":");
     const [round, setRound] = useState<number | null>(null);

@@ -7,7 +7,7 @@ import type { BigKeys, HotKeys, InDatabase, KeyName, Project, Session } from "..
 import { bytes, rate } from "../format";
 import { ProjectHead } from "../projects/project-head";
 import { databaseOf, link } from "../route";
-import { useLoaded, useTitle } from "../ui/hooks";
+import { useGet, useTitle } from "../ui/hooks";
 import { Failure, Section, Waiting } from "../ui/parts";
 import { DatabaseLabel } from "./database-label";
 import { Prefixes } from "./prefixes";
@@ -48,8 +48,7 @@ function RankedKeys<T extends RankedKey>(props: { project: string; keys: T[]; fi
 }
 
 function Hot({ project }: { project: string }): JSX.Element {
-    const load = (signal: AbortSignal): Promise<HotKeys> => get<HotKeys>("hotkeys", { project, limit: SHOWN }, { signal });
-    const { data, error } = useLoaded(project, load, EVERY_MS);
+    const { data, error } = useGet<HotKeys>("hotkeys", { project, limit: SHOWN }, EVERY_MS);
     if (data === null) {
         return error === null ? <Waiting /> : <Failure error={error} />;
     }
@@ -76,7 +75,7 @@ function Large({ project }: { project: string }): JSX.Element {
 
 export function LoadPage({ name, session }: { name: string; session: Session }): JSX.Element {
     useTitle(`${name}, load`);
-    const { data, error } = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), EVERY_MS);
+    const { data, error } = useGet<Project>("project", { name }, EVERY_MS);
     return (
         <div class="settings looking">
             <ProjectHead name={name} project={data} session={session} page="load" />

@@ -2,8 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { get } from "../api/client";
-import { useLoaded } from "../ui/hooks";
+import { useGet } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
 
 interface Props {
@@ -12,7 +11,7 @@ interface Props {
 }
 
 function Source({ project, sha }: Props): JSX.Element {
-    const { data, error } = useLoaded(sha, (signal) => get<{ source?: string; source_base64?: string }>("script", { project, sha }, { signal }));
+    const { data, error } = useGet<{ source?: string; source_base64?: string }>("script", { project, sha });
     if (error?.code === "NOSCRIPT") {
         return <p class="hint">The source is not in the project's script cache. It was flushed, or sent only with EVAL_RO.</p>;
     }

@@ -2,10 +2,9 @@
 import type { JSX } from "preact";
 
 import { toShown } from "../api/bytes";
-import { get } from "../api/client";
 import type { SlowOperation } from "../api/types";
 import { ago, latency, plural } from "../format";
-import { useLoaded, useNow } from "../ui/hooks";
+import { useGet, useNow } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
 import { ScriptSource } from "./script-source";
 
@@ -57,8 +56,7 @@ function Operation({ operation, now }: { operation: SlowOperation; now: number }
 }
 
 export function SlowLog({ project, every_ms }: { project: string; every_ms: number }): JSX.Element {
-    const load = (signal: AbortSignal): Promise<{ operations: SlowOperation[] }> => get("slowlog", { project, limit: "200" }, { signal });
-    const { data, error } = useLoaded(project, load, every_ms);
+    const { data, error } = useGet<{ operations: SlowOperation[] }>("slowlog", { project, limit: "200" }, every_ms);
     const now = useNow();
     if (data === null) {
         return error === null ? <Waiting /> : <Failure error={error} />;

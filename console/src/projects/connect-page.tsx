@@ -2,16 +2,16 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { get, restUrl } from "../api/client";
+import { restUrl } from "../api/client";
 import type { Addresses, Session } from "../api/types";
 import { link } from "../route";
-import { useLoaded } from "../ui/hooks";
+import { useGet } from "../ui/hooks";
 import { Copy, Failure, Radio, Waiting } from "../ui/parts";
 import { EXAMPLES } from "./examples";
 import { ProjectTab } from "./project-tab";
 
 function Connect({ name, session }: { name: string; session: Session }): JSX.Element {
-    const { data, error, reload } = useLoaded("addresses", (signal) => get<Addresses>("addresses", {}, { signal }), 10_000);
+    const { data, error, reload } = useGet<Addresses>("addresses", {}, 10_000);
     const [example, setExample] = useState(EXAMPLES[0]);
     const first = data?.nodes[0];
     if (data === null || first === undefined) {

@@ -2,14 +2,13 @@
 import type { JSX } from "preact";
 
 import { either, toName, toQuery } from "../api/bytes";
-import { get } from "../api/client";
 import type { Project, Queue, Session } from "../api/types";
 import { Pager, usePages } from "../collections/pages";
 import { QUEUE_POLL_MS, STATES } from "../collections/queue-view";
 import { duration, number } from "../format";
 import { useDatabase } from "../keys/database";
 import { link } from "../route";
-import { useLoaded, useTitle } from "../ui/hooks";
+import { useGet, useTitle } from "../ui/hooks";
 import { Empty, Failure, FiguresHead, Waiting } from "../ui/parts";
 import { ProjectHead } from "./project-head";
 
@@ -56,10 +55,12 @@ export function QueuesPage({ name, session }: { name: string; session: Session }
     useTitle(`${name}, queues`);
     const database = useDatabase();
     const pages = usePages();
-    const project = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), QUEUE_POLL_MS);
-    const load = (signal: AbortSignal): Promise<{ queues: Queue[]; next: string | null }> =>
-        get("queues", { project: name, ...database, after: pages.cursor }, { signal });
-    const { data, error } = useLoaded(pages.cursor, load, QUEUE_POLL_MS);
+    const project = useGet<Project>("project", { name }, QUEUE_POLL_MS);
+    const { data, error } = useGet<{ queues: Queue[]; next: string | null }>(
+        "queues",
+        { project: name, ...database, after: pages.cursor },
+        QUEUE_POLL_MS,
+    );
     return (
         <div class="settings">
             <ProjectHead name={name} project={project.data} session={session} page="queues" />

@@ -2,12 +2,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { get, send } from "../api/client";
+import { send } from "../api/client";
 import type { Project, Session, Token } from "../api/types";
 import { bytes, dateAndTime, parseBytes, plural } from "../format";
 import { readExpiry } from "../keys/expiry";
 import { go, link } from "../route";
-import { useAction, useLoaded, useTitle } from "../ui/hooks";
+import { useAction, useGet, useTitle } from "../ui/hooks";
 import { Button, Dialog, Empty, Failure, Form, Notice, Section, TextField, Waiting } from "../ui/parts";
 import { QuotaField } from "./new-project";
 import { ProjectHead } from "./project-head";
@@ -76,9 +76,7 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
 }
 
 function Tokens({ project }: { project: string }): JSX.Element {
-    const { data, error, reload } = useLoaded(project, (signal) =>
-        get<{ tokens: Token[] }>("tokens", { project }, { signal }),
-    );
+    const { data, error, reload } = useGet<{ tokens: Token[] }>("tokens", { project });
     const [made, setMade] = useState<string | null>(null);
     const [is_adding, setAdding] = useState(false);
     const [access, setAccess] = useState<Access>("readwrite");
@@ -165,7 +163,7 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
 
 export function SettingsPage({ name, session }: { name: string; session: Session }): JSX.Element {
     useTitle(`${name}, settings`);
-    const { data, error, reload } = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), 5000);
+    const { data, error, reload } = useGet<Project>("project", { name }, 5000);
     const [is_deleting, setDeleting] = useState(false);
     const { may } = session;
     if (error?.code === "NOPROJECT" && !is_deleting) {

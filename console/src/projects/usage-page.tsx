@@ -2,10 +2,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { get } from "../api/client";
 import type { Session, UsageDay } from "../api/types";
 import { bytes, latency, number } from "../format";
-import { useLoaded } from "../ui/hooks";
+import { useGet } from "../ui/hooks";
 import { Failure, Radio, Waiting } from "../ui/parts";
 import { axisTop, Scale } from "../ui/scale";
 import { LimitsCard } from "./limits";
@@ -93,7 +92,7 @@ function DailyCharts({ days }: { days: UsageDay[] }): JSX.Element {
 }
 
 function Usage({ name }: { name: string }): JSX.Element {
-    const { data, error } = useLoaded(name, (signal) => get<{ days: UsageDay[] }>("project/usage", { name }, { signal }), 10_000);
+    const { data, error } = useGet<{ days: UsageDay[] }>("project/usage", { name }, 10_000);
     const [range, setRange] = useState(30);
     return (
         <section class="card" aria-labelledby="usage">

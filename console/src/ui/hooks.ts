@@ -1,6 +1,7 @@
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
-import { ApiError } from "../api/client";
+import type { Bytes } from "../api/bytes";
+import { ApiError, get } from "../api/client";
 
 /** The state of a request: its latest result, if any, and any error since then. */
 export interface Loaded<T> {
@@ -85,6 +86,11 @@ export function useLoaded<T>(
         at_ms: state.at_ms,
         reload,
     };
+}
+
+/** Loads the response to a GET request, and loads it again when the query changes. */
+export function useGet<T>(path: string, query: Record<string, Bytes>, every_ms?: number): Loaded<T> {
+    return useLoaded(JSON.stringify(query), (signal) => get<T>(path, query, { signal }), every_ms);
 }
 
 /** Returns the current time, and renders again every `every_ms`. */
