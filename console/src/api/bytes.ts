@@ -24,12 +24,25 @@ export function encode(value: Bytes): Uint8Array {
     return typeof value === "string" ? new TextEncoder().encode(value) : value;
 }
 
+/** Returns a string if the bytes are valid UTF-8, and otherwise the bytes. */
+export function decode(bytes: Uint8Array): Bytes {
+    try {
+        return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    } catch {
+        return bytes;
+    }
+}
+
+export function toHex(value: number, digits: number): string {
+    return value.toString(16).padStart(digits, "0");
+}
+
 /** Encodes bytes for a query string. Equal bytes give equal text, so the result can also identify a key. */
 export function toQuery(value: Bytes): string {
     if (typeof value === "string") {
         return encodeURIComponent(value.toWellFormed());
     }
-    return Array.from(value, (byte) => "%" + byte.toString(16).padStart(2, "0")).join("");
+    return Array.from(value, (byte) => "%" + toHex(byte, 2)).join("");
 }
 
 /** Decodes the result of toQuery(), as found in the page's URL. */
@@ -72,11 +85,11 @@ export function compare(left: Uint8Array, right: Uint8Array): number {
 export function toShown(value: Bytes): string {
     if (typeof value !== "string") {
         return Array.from(value, (byte) =>
-            byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : "\\x" + byte.toString(16).padStart(2, "0"),
+            byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : "\\x" + toHex(byte, 2),
         ).join("");
     }
     return value.replace(
         /[\p{Cc}\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/gu,
-        (letter) => "\\u" + letter.charCodeAt(0).toString(16).padStart(4, "0"),
+        (letter) => "\\u" + toHex(letter.charCodeAt(0), 4),
     );
 }

@@ -2,13 +2,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Bytes, toQuery } from "../api/bytes";
+import { type Bytes, decode, toQuery } from "../api/bytes";
 import { stream } from "../api/client";
 import { bytes } from "../format";
 import { useLoaded } from "../ui/hooks";
 import { Button, Failure, Waiting } from "../ui/parts";
 import { useDatabase } from "./database";
-import { decode } from "./tree";
 import { ValueView } from "./value-view";
 
 const FIRST_BYTES = 64 * 1024;

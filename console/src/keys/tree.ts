@@ -1,6 +1,6 @@
 /** Models a project's keys as a tree of folders, which load page by page and list their subfolders first. It does no
  * rendering; the view requests rows by index. */
-import { type Bytes, compare, either, encode, toQuery } from "../api/bytes";
+import { type Bytes, compare, decode, either, encode, toQuery } from "../api/bytes";
 import type { CollectionType, KeyPage } from "../api/types";
 
 export interface Entry {
@@ -79,14 +79,6 @@ function indexOf(bytes: Uint8Array, wanted: Uint8Array, from: number): number {
         }
     }
     return -1;
-}
-
-export function decode(bytes: Uint8Array): Bytes {
-    try {
-        return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
-    } catch {
-        return bytes;
-    }
 }
 
 /** Returns the name without its folder's prefix. */

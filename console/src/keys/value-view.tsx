@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 
-import { type Bytes, encode } from "../api/bytes";
+import { type Bytes, encode, toHex } from "../api/bytes";
 import { bytes, plural } from "../format";
 import { Button, Radio } from "../ui/parts";
 import { parseJson } from "./json";
@@ -15,9 +15,9 @@ const SHOWN_BYTES = 4096;
 const SHOWN_LETTERS = 200_000;
 
 function hexLine(part: Uint8Array, at: number): string {
-    const hex = Array.from(part, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+    const hex = Array.from(part, (byte) => toHex(byte, 2)).join(" ");
     const letters = Array.from(part, (byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : "."));
-    return `${at.toString(16).padStart(6, "0")}  ${hex.padEnd(LINE_BYTES * 3)} ${letters.join("")}`;
+    return `${toHex(at, 6)}  ${hex.padEnd(LINE_BYTES * 3)} ${letters.join("")}`;
 }
 
 function BytesView({ value }: { value: Uint8Array }): JSX.Element {

@@ -1,5 +1,5 @@
 /** Formats a RESP2 reply like redis-cli. */
-import { toShown } from "../api/bytes";
+import { decode, encode, toShown } from "../api/bytes";
 
 const BYTES_SHOWN = 64 * 1024;
 const LINES_SHOWN = 1000;
@@ -13,13 +13,12 @@ export interface Reply {
 /** Uses only escapes that the prompt accepts, so that a key can be pasted into the next command. */
 function quote(bytes: Uint8Array): string {
     const escaped = Uint8Array.from([...bytes].flatMap((byte) => (byte === 0x22 || byte === 0x5c ? [0x5c, byte] : [byte])));
-    try {
-        const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(escaped);
-        const letters = Array.from(text, (letter) => (toShown(letter) === letter ? letter : toShown(new TextEncoder().encode(letter))));
-        return `"${letters.join("")}"`;
-    } catch {
-        return `"${toShown(escaped)}"`;
+    const text = decode(escaped);
+    if (typeof text !== "string") {
+        return `"${toShown(text)}"`;
     }
+    const letters = Array.from(text, (letter) => (toShown(letter) === letter ? letter : toShown(encode(letter))));
+    return `"${letters.join("")}"`;
 }
 
 /** Reports such as that of INFO consist of printable lines, and are easier to read without escapes. */
