@@ -4,17 +4,19 @@ import { useEffect, useRef, useState } from "preact/hooks";
 
 import { type ApiError, onMoved, onSignedOut, onSlow, renewWhenDue, signOut, whoAmI } from "./api/client";
 import type { Cluster, Session } from "./api/types";
-import { ClusterPage } from "./cluster/cluster-page";
-import { toneOf, useCluster, useTabIcon } from "./cluster/watch";
+// The bundle follows the order of these imports. It compresses better if similar code is adjacent, so the pages
+// with forms come first, and those with tables and charts come last.
+import { PromptPage } from "./prompt/prompt-page";
 import { DatabaseContext } from "./keys/database";
 import { KeysPage } from "./keys/keys-page";
-import { LoadPage } from "./load/load-page";
 import { ConnectPage } from "./projects/connect-page";
 import { ProjectsPage } from "./projects/projects-page";
 import { QueuesPage } from "./projects/queues-page";
 import { SettingsPage } from "./projects/settings-page";
 import { UsagePage } from "./projects/usage-page";
-import { PromptPage } from "./prompt/prompt-page";
+import { LoadPage } from "./load/load-page";
+import { ClusterPage } from "./cluster/cluster-page";
+import { toneOf, useCluster, useTabIcon } from "./cluster/watch";
 import { databaseOf, link, type Page, usePage } from "./route";
 import { SignIn } from "./sign-in";
 import { chooseTheme, currentTheme } from "./theme";
