@@ -2,17 +2,9 @@
 // bring about with real nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readdirSync, readFileSync } from "node:fs";
-import { gzipSync } from "node:zlib";
 
 import { button, audit, close, open, PHONE, sees, WIDE } from "./browser.mjs";
 import { Mock, withMock } from "./mock.mjs";
-
-test("the first load is small", () => {
-    const folder = new URL("../../console/dist/", import.meta.url);
-    const sizes = readdirSync(folder).map((name) => gzipSync(readFileSync(new URL(name, folder))).length);
-    assert.ok(sizes.reduce((sum, size) => sum + size) < 60_000);
-});
 
 const PAGES = [
     ["the cluster", "#/", "The cluster is healthy"],

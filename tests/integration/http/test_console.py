@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import unittest
 
-from harness.case import long
+from harness.case import long, quick
 from harness.cli import program
 from harness.cluster import ROOT
 from harness.fixtures.addon import build
@@ -34,6 +34,12 @@ class Built(unittest.TestCase):
             self.assertEqual(names, sorted(os.listdir(committed)))
             _, different, unread = filecmp.cmpfiles(built, committed, names, shallow=False)
             self.assertEqual(different + unread, [], "npm run build, then commit dist/")
+
+    @quick
+    def test_the_first_load_is_small(self):
+        result = TESTS.run_tool("node", "--test-reporter=tap", "size.test.mjs")
+        failed = failures_in(result.stdout)
+        self.assertEqual(result.returncode, 0, f"{failed}\n{result.stdout}{result.stderr}")
 
 
 def prepare():
