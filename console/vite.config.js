@@ -9,7 +9,8 @@ export default defineConfig({
     // The first load has a size limit. Classic JSX calls are shorter than those of the automatic runtime,
     // which need a "children" property for each element.
     oxc: {
-        jsx: { runtime: "classic", pragma: "jsxElement", pragmaFrag: "JsxFragment" },
+        // Development mode would add a "__source" property, which Preact renders as an attribute.
+        jsx: { runtime: "classic", pragma: "jsxElement", pragmaFrag: "JsxFragment", development: false },
         jsxInject: 'import { createElement as jsxElement, Fragment as JsxFragment } from "preact"',
     },
     build: {
