@@ -127,6 +127,10 @@ void http_socket_consume(struct http_socket *socket, size_t size) {
     } else if (size > 0) {
         buffer_consume(&socket->input, size);
     }
+    /* A request that waits must notice that its client has left, also after a long body. */
+    if (socket->input.size < READ_AHEAD) {
+        http_socket_read(socket);
+    }
 }
 
 void http_socket_shut_down(struct http_socket *socket) {

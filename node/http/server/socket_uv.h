@@ -32,6 +32,7 @@ struct http_socket {
 
 /* Starts or resumes reading, which pauses whenever `input` is large. */
 void http_socket_read(struct http_socket *socket);
+/* Removes the start of `input`, and resumes reading if little remains. */
 void http_socket_consume(struct http_socket *socket, size_t size);
 /* Copies what the kernel does not accept at once. Wait for n_writes == 0 before writing more. */
 void http_socket_write(struct http_socket *socket, struct slice bytes);
