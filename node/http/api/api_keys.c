@@ -257,6 +257,7 @@ static bool respond_with_values(struct key_reader *reading, uint64_t n) {
     json_open(out, "entries", '[');
     while (out->size < RESPONSE_BYTES && key_reader_next(reading, &read)) {
         put_read(out, &read);
+        http_memory_update_body(reading->exchange);
         n--;
     }
     if (reading->has_failed) {

@@ -5,7 +5,13 @@
 #include "node/sessions/auth/token_locator.h"
 #include "os/clock.h"
 
-enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
+/* A longer response than BUFFERED_MAX is streamed. JSON can take six times the size of a reply,
+ * which admission does not foresee, so the limit is lower while all responses hold much memory. */
+enum {
+    BUFFERED_MAX = 1024 * 1024,
+    ALL_BUFFERED_MAX = 16 * 1024 * 1024,
+    BUFFERED_MAX_UNDER_LOAD = 64 * 1024
+};
 
 enum { EVICTION_CHECK_BYTES = 32 * 1024, SESSION_CHECK_MS = 1000 };
 
@@ -145,8 +151,9 @@ static bool open_session(struct rest *rest) {
 
 static bool send_commands(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
-    /* Waiting requests must not use up the permits that the requests which wake them need. */
-    if (rest->commands.may_block && !http_become_stream(exchange)) {
+    /* Waiting requests must not use up the permits that the requests which wake them need.
+     * The commands behind a blocked one stay in memory, outside the session. */
+    if (rest->commands.may_block && !http_become_stream(exchange, rest->commands.resp.size)) {
         return false;
     }
     buffer_free(&exchange->link.output);
@@ -189,11 +196,13 @@ static bool receive(struct rest *rest, struct slice *reply) {
 }
 
 static bool stream_body(struct exchange *exchange) {
+    http_memory_update_body(exchange);
     if (!exchange->streams) {
         http_begin_stream(exchange);
     }
     bool is_sent = http_stream(exchange, buffer_slice(&exchange->reply.body));
     buffer_free(&exchange->reply.body);
+    http_memory_update_body(exchange);
     return is_sent;
 }
 
@@ -209,11 +218,22 @@ static void abandon_if_evicted(struct rest *rest) {
     rest->checked_part = part;
 }
 
+/* The reply of a blocking pop keeps the higher limit, because its elements can be returned to the
+ * list only if the client has certainly not received them. */
+static size_t buffered_max(const struct exchange *exchange) {
+    bool is_loaded = exchange->http->body_bytes > ALL_BUFFERED_MAX;
+    return is_loaded && !tunnel_awaits_delivery(exchange->link.tunnel) ? BUFFERED_MAX_UNDER_LOAD
+                                                                       : BUFFERED_MAX;
+}
+
 static bool stream_if_long(void *data) {
     struct rest *rest = data;
+    struct exchange *exchange = rest->exchange;
     abandon_if_evicted(rest);
-    if (rest->exchange->reply.body.size > BUFFERED_MAX && !stream_body(rest->exchange)) {
-        rest->is_abandoned = true;
+    http_memory_update_body(exchange);
+    if (exchange->reply.body.size > buffered_max(exchange)) {
+        rest->is_abandoned = !stream_body(exchange) || rest->is_abandoned;
+        rest->checked_part = 0;
     }
     return !rest->is_abandoned;
 }
@@ -274,6 +294,7 @@ static void answer_pipeline(struct rest *rest, struct slice reply) {
     put_punctuation(rest, '[');
     put_pipeline_reply(rest, 0, reply);
     for (unsigned i = 1; i < rest->commands.count && !rest->is_abandoned; i++) {
+        http_memory_update_body(rest->exchange);
         is_connected = is_connected && await_reply(rest, &reply);
         put_punctuation(rest, ',');
         put_pipeline_reply(rest, i,

@@ -283,15 +283,17 @@ void rest_commands_free(struct rest_commands *commands) {
 
 /* --- replies --- */
 
-enum { PART_SIZE = 48 * 1024 /* a multiple of 3, so that base64 pads only the last part */ };
+enum { PART_SIZE = 12 * 1024 /* a multiple of 3, so that base64 pads only the last part */ };
 
 static struct slice first_part(struct slice bytes) {
     return slice_make(bytes.data, bytes.size < PART_SIZE ? bytes.size : PART_SIZE);
 }
 
+/* The callback comes first, because it accounts for the memory that stays in use during a yield. */
 static bool flush(const struct rest_writer *writer) {
+    bool continues = writer->flush == NULL || writer->flush(writer->data);
     fiber_yield_if_due();
-    return writer->flush == NULL || writer->flush(writer->data);
+    return continues;
 }
 
 void rest_put_bytes(const struct rest_writer *writer, struct slice bytes) {

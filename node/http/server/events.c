@@ -8,7 +8,7 @@ enum {
 };
 
 bool http_begin_events(struct exchange *exchange) {
-    if (!http_become_stream(exchange)) {
+    if (!http_become_stream(exchange, 0)) {
         return false;
     }
     exchange->reply.status = 200;

@@ -75,6 +75,7 @@ struct http {
     unsigned n_requests;
     unsigned n_streams;
     uint64_t held;
+    uint64_t body_bytes; /* of all connections */
     unsigned n_bulk;
     unsigned n_extra_bulk;         /* those beyond the first of each share */
     struct list_node bulk_turns;   /* of shares */
@@ -124,7 +125,8 @@ struct http_connection {
     bool is_evicted;            /* The request has lost its reservation or its bulk slot. */
     struct memory_account *account; /* in http->memory */
     uint64_t charged_bytes;
-    uint64_t response_bytes; /* the part of it for a response that waits for the client */
+    uint64_t response_bytes; /* the part of it for a response */
+    uint64_t body_bytes;     /* see http_memory_update_body() */
 };
 
 /* The progress of the body of a request that has a bulk slot; see bulk_slots.c. */
@@ -215,8 +217,9 @@ bool http_charge_to_project(struct exchange *exchange, struct slice project);
 /* Opens exchange->link as exchange->pass.who. */
 bool http_open_link(struct exchange *exchange);
 void http_close_link(struct exchange *exchange);
-/* Exempts a long-lived event stream from the limits on requests. */
-bool http_become_stream(struct exchange *exchange);
+/* Exempts a long-lived request from the limits on requests. It keeps its reservation only for the
+ * headers and for `kept_bytes`, which is what remains in memory of its body. */
+bool http_become_stream(struct exchange *exchange, size_t kept_bytes);
 void http_end_request(struct exchange *exchange);
 
 /* --- bulk_slots.c --- */
@@ -247,6 +250,9 @@ struct http_connection *http_evict_next(struct http *http);
 
 /* Charges for what the connection holds now. */
 void http_memory_update(struct http_connection *connection);
+/* Charges for the buffer of a large response body. Call it before the fiber yields with such a
+ * buffer, and after freeing it. */
+void http_memory_update_body(struct exchange *exchange);
 /* Moves the connection's charge to a project, or to no project if the name is empty. */
 void http_memory_set_owner(struct http_connection *connection, struct slice project);
 /* Moves it to exchange->project if the caller has authenticated. */

@@ -53,6 +53,18 @@ void http_memory_update(struct http_connection *connection) {
                 (struct slice){0});
 }
 
+void http_memory_update_body(struct exchange *exchange) {
+    struct http_connection *connection = exchange->connection;
+    size_t capacity = exchange->reply.body.capacity;
+    uint64_t bytes = capacity > HTTP_UNRESERVED_BYTES ? capacity : 0;
+    if (bytes != connection->body_bytes) {
+        exchange->http->body_bytes = exchange->http->body_bytes - connection->body_bytes + bytes;
+        connection->body_bytes = bytes;
+        connection->response_bytes = bytes;
+        http_memory_update(connection);
+    }
+}
+
 void http_memory_set_owner(struct http_connection *connection, struct slice project) {
     const struct project_limits *projects = connection->http->projects;
     bool has_project = project.size > 0 && projects != NULL;

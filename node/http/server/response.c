@@ -97,13 +97,14 @@ static struct slice next_part(struct slice *rest) {
 }
 
 /* The session is charged for `bytes` as unsent replies, and the connection for the rest of the
- * response's buffers. A size of 0 ends both charges. */
+ * response's buffers. With a size of 0, only the connection's charge for the body remains. */
 static bool charge(const struct exchange *exchange, size_t bytes) {
     struct http_connection *connection = exchange->connection;
     size_t all = exchange->link.input.capacity + exchange->reply.body.capacity +
                  uv_stream_get_write_queue_size((const uv_stream_t *)&connection->socket.tcp);
     size_t of_session = exchange->link.tunnel != NULL ? bytes : 0;
-    connection->response_bytes = bytes > 0 && all > of_session ? all - of_session : 0;
+    size_t rest = all > of_session ? all - of_session : 0;
+    connection->response_bytes = bytes > 0 ? rest : connection->body_bytes;
     http_memory_update(connection);
     return exchange->link.tunnel == NULL || tunnel_charge(exchange->link.tunnel, bytes);
 }
@@ -154,6 +155,7 @@ static struct buffer compress_bytes(struct gzip *gzip, struct slice bytes, bool 
 static bool send_reply(struct exchange *exchange) {
     struct http_reply *reply = &exchange->reply;
     struct buffer out = {0};
+    http_memory_update_body(exchange);
     if (reply->body.size >= GZIP_MIN_BYTES) {
         begin_gzip(exchange);
     }
@@ -163,6 +165,7 @@ static bool send_reply(struct exchange *exchange) {
         exchange->gzip = NULL;
         buffer_free(&reply->body);
         reply->body = compressed;
+        http_memory_update_body(exchange);
     }
     write_head(exchange, &out);
     struct slice body = {0};

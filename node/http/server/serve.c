@@ -183,6 +183,7 @@ bool http_serve(struct http_connection *connection) {
     gzip_free(exchange.gzip);
     buffer_free(&exchange.reply.headers);
     buffer_free(&exchange.reply.body);
+    http_memory_update_body(&exchange);
     http_end_request(&exchange);
     return is_sent && exchange.keeps_alive;
 }

@@ -5,6 +5,7 @@ or they have offered more than the node's memory."""
 
 import base64
 import contextlib
+import json
 import random
 import socket
 import threading
@@ -65,6 +66,11 @@ def queue(*commands: Sequence[object]) -> bytes:
     return b"".join(encode(*words) for words in (("MULTI",), *commands))
 
 
+def pipeline(login: Login, *commands: Sequence[object]) -> bytes:
+    body = json.dumps(commands).encode()
+    return request("POST /pipeline", login, len(body), body)
+
+
 HOLDINGS = (
     Holding(
         "connections",
@@ -103,6 +109,21 @@ HOLDINGS = (
         works_in_lanes=False,
         sizes=["small"],
         sessions_max=3000,
+    ),
+    Holding(
+        "commands-behind-waiters",
+        lambda size, n: encode("BLPOP", n, 0) + encode("ECHO", bytes(size)),
+        lambda size, n, login: pipeline(login, ("BLPOP", n, 0), *[("ECHO", "e" * size)] * 8),
+        works_in_lanes=False,
+        sizes=["large"],
+        sessions_max=300,
+    ),
+    Holding(
+        "replies-before-waiters",
+        http=lambda size, n, login: pipeline(
+            login, ("GETRANGE", STORED_KEY, 0, size // 3), ("BLPOP", n, 0)
+        ),
+        sessions_max=1500,
     ),
     Holding(
         "stages",

@@ -2,6 +2,7 @@
 
 import base64
 import itertools
+import json
 import select
 import socket
 import time
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from harness.case import ClusterTest, asan, long
 from harness.fixtures.api import Api
 from harness.fixtures.archive import metric
+from harness.fixtures.rest import Rest
 from harness.wait import wait_for
 
 MIB = 1 << 20
@@ -187,11 +189,89 @@ class StalledTenantsTest(ClusterTest):
             self.assertEqual(client.recv(12), b"HTTP/1.1 200")
         self.assert_others_are_served()
 
+    @asan
+    def test_responses_are_not_buffered_while_unread_ones_hold_memory(self):
+        value = "\0\u20ac" * 30_000  # JSON has six bytes for the first character.
+        for project in self.tokens:
+            self.node.call("SET", "k", value.encode(), credentials=(project, self.tokens[project]))
+        login = "quiet", self.tokens["quiet"]
+        quiet = Rest(self, self.node, ":".join(login))
+        requests = (
+            ("/get/k", None, None),
+            ("/get/k", None, {"Upstash-Encoding": "base64"}),
+            ("/get/k", None, {"Upstash-Response-Format": "resp2"}),
+            ("/pipeline", [["GET", "k"], ["NOSUCH"], ["MGET", "k", "none", "k"]], None),
+            ("/multi-exec", [["MGET", "k", "k"], ["STRLEN", "k"], ["GET", "k"]], None),
+        )
+
+        def fetch(*request):
+            response = quiet.open(*request)
+            return response.chunked, response.status, response.read()
+
+        buffered = [fetch(*request) for request in requests]
+        self.assertEqual({each[:2] for each in buffered}, {(False, 200)})
+
+        clients = []
+        for project in GREEDY * 40:
+            line = f"GET /get/k HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {project}:"
+            more = f"{line}{self.tokens[project]}\r\n\r\n".encode() * 30
+            clients.append(self.begin(project, "GET /get/k", None, more))
+
+        def all_are_streamed():
+            answers = [fetch(*request) for request in requests]
+            self.assertTrue([each[1:] for each in answers] == [each[1:] for each in buffered])
+            return all(chunked for chunked, _, _ in answers)
+
+        wait_for(all_are_streamed, "the responses to be streamed")
+        held = 'invokekv_memory_bytes{kind="http"}'
+        wait_for(lambda: metric(self.node, held) > MIB, "the responses to be counted")
+        self.node.call("RPUSH", "list", value.encode(), credentials=login)
+        self.assertEqual(fetch("/blpop/list/1")[:2], (False, 200))
+        for client in clients:
+            client.close()
+        wait_for(lambda: metric(self.node, held) < MIB // 4, "the responses to be freed")
+        self.assertTrue([fetch(*request) for request in requests] == buffered)
+
     def test_event_streams_that_hold_memory(self):
         for project in "a" * 110 + "b" * 55:
             client = self.begin(project, "POST /subscribe/news", headers=LONG_HEADER)
             self.assertEqual(client.recv(12), b"HTTP/1.1 200")
         self.assert_others_are_served()
+
+    def test_pipelines_that_hold_memory_while_they_are_blocked(self):
+        body = json.dumps([["BLPOP", "jobs", 0], *[["ECHO", "e" * (MIB // 2)]] * 2]).encode()
+        clients = []
+
+        def all_are_blocked():
+            return int(self.node.info("clients")["blocked_clients"]) == len(clients)
+
+        for project in "a" * 21 + "b" * 10:
+            clients.append(self.begin(project, "POST /pipeline", len(body), body))
+            wait_for(all_are_blocked, "the pipeline to block")
+        held = 'invokekv_memory_bytes{kind="http"}'
+        wait_for(lambda: metric(self.node, held) > 31 * MIB, "the commands to be counted")
+        self.assert_others_are_served()
+        self.assert_some_are_answered(clients, 503)
+
+    @asan
+    def test_waiting_requests_of_every_size_end_with_their_clients(self):
+        def count(field):
+            return int(self.node.info("clients")[field])
+
+        sizes = [40, *range(20_000, 200_000, 20_000)]
+        clients = [
+            self.begin("a", "POST /", size, b'["BLPOP", "jobs", 0]'.ljust(size)) for size in sizes
+        ]
+        wait_for(lambda: count("blocked_clients") == len(sizes), "the commands to block")
+        for size in sizes:
+            clients.append(self.begin("a", "POST /subscribe/news", size, b"c" * size))
+            self.assertEqual(clients[-1].recv(12), b"HTTP/1.1 200")
+        for client in clients:
+            client.close()
+        wait_for(lambda: count("connected_clients") == 1, "the requests to end", 10)
+        login = "a", self.tokens["a"]
+        self.node.call("RPUSH", "jobs", "job", credentials=login)
+        self.assertEqual(self.node.call("LLEN", "jobs", credentials=login), 1)
 
     def test_blocking_commands_that_hold_memory(self):
         clients = []
