@@ -502,7 +502,7 @@ size_t session_unfinished_bytes(const struct session *session) {
     size_t input = session_has_input(session) ? session->input.memory
                                               : transaction_memory(&session->transaction);
     return input + session->reply_memory.small + session->reply_memory.charged +
-           session->memory.subscribed_bytes;
+           session->memory.subscribed_bytes + session->memory.queued_input_bytes;
 }
 
 void session_close_for_memory(struct session *session, const struct error *error) {

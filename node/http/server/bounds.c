@@ -220,7 +220,7 @@ void http_close_link(struct exchange *exchange) {
     release(&exchange->session_permit);
 }
 
-bool http_become_stream(struct exchange *exchange, size_t kept_bytes) {
+bool http_become_stream(struct exchange *exchange) {
     const struct http *http = exchange->http;
     if (!fair_share_allows_transient(STREAMS_MAX, http->n_streams,
                                      http->shares[exchange->connection->share].n_streams)) {
@@ -232,10 +232,11 @@ bool http_become_stream(struct exchange *exchange, size_t kept_bytes) {
     release(&exchange->caller_permit);
     release(&exchange->session_permit);
     http_release_bulk_slot(exchange);
+    /* A stream may last for days, and of its request only the headers are still in memory. */
     struct http_connection *connection = exchange->connection;
-    size_t needed = http_parser_head_size(connection->parser) + kept_bytes;
-    if (connection->held > needed) {
-        set_reserved_bytes(connection, needed);
+    size_t head_size = http_parser_head_size(connection->parser);
+    if (connection->held > head_size) {
+        set_reserved_bytes(connection, head_size);
     }
     set_work(connection, HTTP_WORK_STREAM);
     return true;

@@ -9,6 +9,7 @@
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/sign_in.h"
+#include "node/sessions/state/memory.h"
 
 enum {
     /* Large values are fed in parts, so that heartbeats leave between them. A session gets
@@ -266,12 +267,23 @@ static bool return_replies(struct tunnel *tunnel) {
     return true;
 }
 
+/* A request that blocks has released the reservation for its body, but the commands behind the
+ * blocked one stay in memory. Their buffer is freed only when all of it has been consumed. */
+static void charge_queued_input(const struct tunnel *tunnel) {
+    struct session *session = tunnel->session;
+    if (session != NULL && (session->waiter != NULL || session->memory.queued_input_bytes > 0)) {
+        session_memory_set_queued_input(session,
+                                        output_size(&tunnel->input) + tunnel->input.offset);
+    }
+}
+
 static void on_prepare(uv_prepare_t *prepare) {
     struct bridge *bridge = prepare->data;
     bool has_replies = false;
     LIST_EACH_SAFE(struct tunnel, tunnel, &bridge->marked, mark) {
         struct slice next;
         has_replies = return_replies(tunnel) || has_replies;
+        charge_queued_input(tunnel);
         if (tunnel->session == NULL ||
             !(session_needs_resume(tunnel->session) || peek_acceptable_input(tunnel, &next))) {
             list_remove(&tunnel->mark);

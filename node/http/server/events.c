@@ -8,7 +8,7 @@ enum {
 };
 
 bool http_begin_events(struct exchange *exchange) {
-    if (!http_become_stream(exchange, 0)) {
+    if (!http_become_stream(exchange)) {
         return false;
     }
     exchange->reply.status = 200;

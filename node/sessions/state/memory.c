@@ -52,7 +52,7 @@ static void charge_all(const struct session *session, struct memory_account *acc
 static void update_connection(struct session *session) {
     enum { DEFERRED_READ_BYTES = 1024 }; /* its reply slot, with the buffers for its command */
     struct session_memory *memory = &session->memory;
-    size_t bytes = sizeof *session + memory->transport_bytes +
+    size_t bytes = sizeof *session + memory->transport_bytes + memory->queued_input_bytes +
                    session_access_memory(&session->access) +
                    (size_t)session->ops.deferred * DEFERRED_READ_BYTES;
     if (bytes != memory->connection_bytes) {
@@ -97,6 +97,13 @@ void session_memory_update_owner(struct session *session, struct slice project) 
 void session_memory_add_transport(struct session *session, size_t bytes) {
     session->memory.transport_bytes += bytes;
     update_connection(session);
+}
+
+void session_memory_set_queued_input(struct session *session, size_t bytes) {
+    if (bytes != session->memory.queued_input_bytes) {
+        session->memory.queued_input_bytes = bytes;
+        update_connection(session);
+    }
 }
 
 void session_memory_set_deferred(struct session *session, unsigned n_reads) {

@@ -15,6 +15,8 @@ void session_memory_close(struct session *session);
 void session_memory_update_owner(struct session *session, struct slice project);
 /* Charges for the transport's state, such as a socket, TLS or a lane. */
 void session_memory_add_transport(struct session *session, size_t bytes);
+/* Records how much memory the transport uses for input that the session does not accept yet. */
+void session_memory_set_queued_input(struct session *session, size_t bytes);
 /* Sets the number of reads that wait for memory for their replies, and charges for their state. */
 void session_memory_set_deferred(struct session *session, unsigned n_reads);
 /* Records how much memory the session's incomplete commands and its transaction use now. */

@@ -49,6 +49,7 @@ struct session_memory {
     struct memory_account *account; /* NULL only while the session is being freed */
     size_t connection_bytes;        /* as MEMORY_CONNECTIONS */
     size_t transport_bytes;         /* the part of it that the transport has reported */
+    size_t queued_input_bytes;      /* the part of it for input that the transport holds */
     size_t subscribed_bytes;        /* its subscriptions and tracked keys, in any project */
 };
 
