@@ -151,9 +151,8 @@ static bool open_session(struct rest *rest) {
 
 static bool send_commands(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
-    /* Waiting requests must not use up the permits that the requests which wake them need.
-     * The commands behind a blocked one stay in memory, outside the session. */
-    if (rest->commands.may_block && !http_become_stream(exchange, rest->commands.resp.size)) {
+    /* Waiting requests must not use up the permits that the requests which wake them need. */
+    if (rest->commands.may_block && !http_become_stream(exchange)) {
         return false;
     }
     buffer_free(&exchange->link.output);
@@ -164,8 +163,9 @@ static bool send_commands(struct rest *rest) {
 
 /* --- the response --- */
 
+/* No event reports the end of a login, or that of a socket which is not being read. */
 static bool wait_while_signed_in(const struct exchange *exchange) {
-    if (exchange->pass.until_s == 0) {
+    if (exchange->pass.until_s == 0 && exchange->connection->socket.is_reading) {
         return http_wait_evictably(exchange->connection, UINT64_MAX);
     }
     uint64_t due_ms = clock_coarse_ms() + SESSION_CHECK_MS;
@@ -183,8 +183,8 @@ static bool await_reply(struct rest *rest, struct slice *reply) {
         return api_await_reply(rest->exchange, reply);
     }
     while (!link_receive(link, 0, reply)) {
-        if (link->state != TUNNEL_OPEN || socket->is_broken || socket->has_ended ||
-            !wait_while_signed_in(rest->exchange)) {
+        if (link->state != TUNNEL_OPEN || socket->is_broken ||
+            http_socket_has_peer_closed(socket) || !wait_while_signed_in(rest->exchange)) {
             return false;
         }
     }

@@ -57,6 +57,7 @@ static void set_work(struct http_connection *connection, enum http_work work) {
         share->n_streams++;
     }
     connection->work = work;
+    connection->socket.is_input_deferred = work == HTTP_WORK_STREAM;
 }
 
 static void set_reserved_bytes(struct http_connection *connection, uint64_t size) {
@@ -232,7 +233,7 @@ bool http_become_stream(struct exchange *exchange) {
     release(&exchange->caller_permit);
     release(&exchange->session_permit);
     http_release_bulk_slot(exchange);
-    /* A stream may last for days, and of its request only the headers are still in memory. */
+    /* A stream may last for days. Its session is charged for any commands that remain. */
     struct http_connection *connection = exchange->connection;
     size_t head_size = http_parser_head_size(connection->parser);
     if (connection->held > head_size) {

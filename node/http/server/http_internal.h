@@ -217,9 +217,8 @@ bool http_charge_to_project(struct exchange *exchange, struct slice project);
 /* Opens exchange->link as exchange->pass.who. */
 bool http_open_link(struct exchange *exchange);
 void http_close_link(struct exchange *exchange);
-/* Exempts a long-lived request from the limits on requests. It keeps its reservation only for the
- * headers and for `kept_bytes`, which is what remains in memory of its body. */
-bool http_become_stream(struct exchange *exchange, size_t kept_bytes);
+/* Exempts a long-lived event stream from the limits on requests. */
+bool http_become_stream(struct exchange *exchange);
 void http_end_request(struct exchange *exchange);
 
 /* --- bulk_slots.c --- */

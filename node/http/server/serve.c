@@ -142,10 +142,10 @@ static bool send_response(struct exchange *exchange) {
     if (!tunnel_awaits_delivery(exchange->link.tunnel)) {
         return http_finish_response(exchange);
     }
-    socket->is_broken |= socket->has_ended && !exchange->streams;
+    bool has_ended = http_socket_has_peer_closed(socket);
+    socket->is_broken |= has_ended && !exchange->streams;
     enum delivery failure =
         socket->is_broken && !may_have_delivered(exchange) ? DELIVERY_FAILED : DELIVERY_UNKNOWN;
-    bool has_ended = socket->has_ended;
     bool is_sent = http_finish_response(exchange);
     bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_ended;
     tunnel_set_delivery(exchange->link.tunnel, is_complete ? DELIVERY_CONFIRMED : failure);

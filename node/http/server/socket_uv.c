@@ -1,10 +1,11 @@
 #include "node/http/server/socket_uv.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 
 #include "base/list.h"
 
-enum { READ_AHEAD = 16 * 1024 };
+enum { READ_AHEAD = 16 * 1024, DEFERRED_READ_AHEAD = 256 };
 
 struct queued_write {
     uv_write_t request;
@@ -93,9 +94,15 @@ static void receive(struct http_socket *socket, struct slice bytes) {
     }
 }
 
+static bool wants_input(const struct http_socket *socket) {
+    return socket->input.size < (socket->is_input_deferred ? DEFERRED_READ_AHEAD : READ_AHEAD);
+}
+
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
     (void)suggested;
-    *buf = uv_buf_init((char *)socket_of(handle)->owner->scratch, TLS_FEED_MAX);
+    struct http_socket *socket = socket_of(handle);
+    size_t size = socket->is_input_deferred ? DEFERRED_READ_AHEAD : TLS_FEED_MAX;
+    *buf = uv_buf_init((char *)socket->owner->scratch, (unsigned)size);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
@@ -107,7 +114,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
     } else if (size > 0 && !socket->is_shut_down && !socket->is_broken) {
         receive(socket, slice_make(buf->base, (size_t)size));
     }
-    if (socket->input.size >= READ_AHEAD || socket->has_ended || socket->is_broken) {
+    if (!wants_input(socket) || socket->has_ended || socket->is_broken) {
         socket->is_reading = false;
         uv_read_stop(stream);
     }
@@ -128,9 +135,16 @@ void http_socket_consume(struct http_socket *socket, size_t size) {
         buffer_consume(&socket->input, size);
     }
     /* A request that waits must notice that its client has left, also after a long body. */
-    if (socket->input.size < READ_AHEAD) {
+    if (wants_input(socket)) {
         http_socket_read(socket);
     }
+}
+
+bool http_socket_has_peer_closed(const struct http_socket *socket) {
+    struct pollfd peer = {.events = POLLRDHUP};
+    return socket->has_ended ||
+           (!socket->is_reading && uv_fileno((const uv_handle_t *)&socket->tcp, &peer.fd) == 0 &&
+            poll(&peer, 1, 0) > 0);
 }
 
 void http_socket_shut_down(struct http_socket *socket) {

@@ -25,7 +25,9 @@ struct http_socket {
     unsigned n_writes;   /* that the kernel has not accepted yet */
     bool has_first_byte;
     bool is_reading;
-    bool has_ended; /* the client sends no more, but may still read */
+    bool
+        is_input_deferred; /* nobody consumes the input soon, so reads stay within the read-ahead */
+    bool has_ended;        /* the client sends no more, but may still read */
     bool is_shut_down;
     bool is_broken;
 };
@@ -34,6 +36,8 @@ struct http_socket {
 void http_socket_read(struct http_socket *socket);
 /* Removes the start of `input`, and resumes reading if little remains. */
 void http_socket_consume(struct http_socket *socket, size_t size);
+/* Like `has_ended`, but it also sees an end behind input that has not been read. */
+bool http_socket_has_peer_closed(const struct http_socket *socket);
 /* Copies what the kernel does not accept at once. Wait for n_writes == 0 before writing more. */
 void http_socket_write(struct http_socket *socket, struct slice bytes);
 /* Ends the output, and discards all further input. */

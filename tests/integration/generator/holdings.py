@@ -52,6 +52,7 @@ class Holding:
     sizes: Sequence[str] = tuple(SIZES)
     reads_replies: bool = True
     sessions_max: int = max(SESSIONS_MAX.values())
+    later_bytes: int = 0  # Each session sends this much more input once all of them are open.
 
     def transports(self) -> list[str]:
         works = {
@@ -112,9 +113,7 @@ HOLDINGS = (
     ),
     Holding(
         "commands-behind-waiters",
-        lambda size, n: encode("BLPOP", n, 0) + encode("ECHO", bytes(size)),
-        lambda size, n, login: pipeline(login, ("BLPOP", n, 0), *[("ECHO", "e" * size)] * 8),
-        works_in_lanes=False,
+        http=lambda size, n, login: pipeline(login, ("BLPOP", n, 0), *[("ECHO", "e" * size)] * 8),
         sizes=["large"],
         sessions_max=300,
     ),
@@ -124,6 +123,13 @@ HOLDINGS = (
             login, ("GETRANGE", STORED_KEY, 0, size // 3), ("BLPOP", n, 0)
         ),
         sessions_max=1500,
+    ),
+    Holding(
+        "input-behind-streams",
+        http=lambda size, n, login: request(f"GET /subscribe/{n}", login),
+        sizes=["small"],
+        sessions_max=3000,
+        later_bytes=80_000,
     ),
     Holding(
         "stages",
@@ -216,6 +222,9 @@ class Flood:
             connection = self.connect(port)
             with contextlib.suppress(ConnectionError, TimeoutError):
                 connection.sendall(data)
+        for connection in self.sockets if holding.later_bytes else ():
+            with contextlib.suppress(ConnectionError, TimeoutError):
+                connection.sendall(b"x" * holding.later_bytes)
 
     def open_lanes(self, holding: Holding, size: int) -> None:
         assert holding.commands is not None

@@ -8,6 +8,7 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
+from generator.holdings import request
 from harness.case import ClusterTest, asan, long
 from harness.fixtures.api import Api
 from harness.fixtures.archive import metric
@@ -36,17 +37,19 @@ class StalledTenantsTest(ClusterTest):
     def api(self, project):
         return Api(self.node, login=(project, self.tokens[project]))
 
-    def begin(self, project, request, length=0, sent=b"", headers=""):
+    def begin(self, project, line, length=0, sent=b"", headers="", segment_size=0):
         """Sends the head of a request and the given part of its body."""
         login = f"{project}:{self.tokens[project]}"
         basic = base64.b64encode(login.encode()).decode()
-        login = f"Basic {basic}" if " /api/" in request else f"Bearer {login}"
+        login = f"Basic {basic}" if " /api/" in line else f"Bearer {login}"
         client = socket.socket()
         self.addCleanup(client.close)
         client.settimeout(30)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        if segment_size:
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, segment_size)
         client.connect(("127.0.0.1", self.node.http_port))
-        head = f"{request} HTTP/1.1\r\nHost: localhost\r\nX-Invoke-KV: 1\r\n{headers}"
+        head = f"{line} HTTP/1.1\r\nHost: localhost\r\nX-Invoke-KV: 1\r\n{headers}"
         head += "" if length is None else f"Content-Length: {length}\r\n"
         head += f"Authorization: {login}\r\n\r\n"
         client.sendall(head.encode() + sent)
@@ -204,21 +207,22 @@ class StalledTenantsTest(ClusterTest):
             ("/multi-exec", [["MGET", "k", "k"], ["STRLEN", "k"], ["GET", "k"]], None),
         )
 
-        def fetch(*request):
-            response = quiet.open(*request)
+        def fetch(*arguments):
+            response = quiet.open(*arguments)
             return response.chunked, response.status, response.read()
 
-        buffered = [fetch(*request) for request in requests]
+        buffered = [fetch(*each) for each in requests]
         self.assertEqual({each[:2] for each in buffered}, {(False, 200)})
 
         clients = []
         for project in GREEDY * 40:
             line = f"GET /get/k HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {project}:"
             more = f"{line}{self.tokens[project]}\r\n\r\n".encode() * 30
-            clients.append(self.begin(project, "GET /get/k", None, more))
+            # With small segments, the kernel gives the node a small send buffer.
+            clients.append(self.begin(project, "GET /get/k", None, more, segment_size=536))
 
         def all_are_streamed():
-            answers = [fetch(*request) for request in requests]
+            answers = [fetch(*each) for each in requests]
             self.assertTrue([each[1:] for each in answers] == [each[1:] for each in buffered])
             return all(chunked for chunked, _, _ in answers)
 
@@ -230,7 +234,7 @@ class StalledTenantsTest(ClusterTest):
         for client in clients:
             client.close()
         wait_for(lambda: metric(self.node, held) < MIB // 4, "the responses to be freed")
-        self.assertTrue([fetch(*request) for request in requests] == buffered)
+        self.assertTrue([fetch(*each) for each in requests] == buffered)
 
     def test_event_streams_that_hold_memory(self):
         for project in "a" * 110 + "b" * 55:
@@ -245,13 +249,16 @@ class StalledTenantsTest(ClusterTest):
         def all_are_blocked():
             return int(self.node.info("clients")["blocked_clients"]) == len(clients)
 
-        for project in "a" * 21 + "b" * 10:
+        # Together, these exceed the limit on bodies, which must not apply to waiting requests.
+        for project in "a" * 40:
             clients.append(self.begin(project, "POST /pipeline", len(body), body))
             wait_for(all_are_blocked, "the pipeline to block")
-        held = 'invokekv_memory_bytes{kind="http"}'
-        wait_for(lambda: metric(self.node, held) > 31 * MIB, "the commands to be counted")
+        held = 'invokekv_memory_holder_bytes{project="a"}'
+        wait_for(lambda: metric(self.node, held) > 40 * MIB, "the commands to be counted")
         self.assert_others_are_served()
-        self.assert_some_are_answered(clients, 503)
+        rest = Rest(self, self.node, f"a:{self.tokens['a']}")
+        self.assertEqual(rest("/", ["RPUSH", "jobs", *["j" * 20_000] * 40])[0], 200)
+        self.assertEqual({client.recv(12) for client in clients}, {b"HTTP/1.1 200"})
 
     @asan
     def test_waiting_requests_of_every_size_end_with_their_clients(self):
@@ -262,7 +269,12 @@ class StalledTenantsTest(ClusterTest):
         clients = [
             self.begin("a", "POST /", size, b'["BLPOP", "jobs", 0]'.ljust(size)) for size in sizes
         ]
-        wait_for(lambda: count("blocked_clients") == len(sizes), "the commands to block")
+        clients += [self.begin("a", "GET /blpop/jobs/0", None, b"x" * size) for size in (9, 30_000)]
+        later = [self.begin("a", "GET /blpop/jobs/0") for _ in range(3)]
+        clients += later
+        wait_for(lambda: count("blocked_clients") == len(clients), "the commands to block")
+        for client, size in zip(later, (9, 300, 30_000), strict=True):
+            client.sendall(b"x" * size)
         for size in sizes:
             clients.append(self.begin("a", "POST /subscribe/news", size, b"c" * size))
             self.assertEqual(clients[-1].recv(12), b"HTTP/1.1 200")
@@ -272,6 +284,21 @@ class StalledTenantsTest(ClusterTest):
         login = "a", self.tokens["a"]
         self.node.call("RPUSH", "jobs", "job", credentials=login)
         self.assertEqual(self.node.call("LLEN", "jobs", credentials=login), 1)
+
+    def test_a_request_behind_a_blocking_one_runs_after_it(self):
+        login = "a", self.tokens["a"]
+        client = self.begin("a", "GET /blpop/jobs/0")
+        wait_for(lambda: int(self.node.info("clients")["blocked_clients"]), "the command to block")
+        client.sendall(request("POST /set/k", login, 30_000, b"v" * 30_000))
+        time.sleep(1.5)  # The node checks once a second whether the client has left.
+        self.node.call("RPUSH", "jobs", "job", credentials=login)
+        received = b""
+        while not received.endswith(b'{"result":"OK"}'):
+            part = client.recv(1000)
+            self.assertTrue(part, received)
+            received += part
+        self.assertIn(b'["jobs","job"]', received)
+        self.assertEqual(self.node.call("STRLEN", "k", credentials=login), 30_000)
 
     def test_blocking_commands_that_hold_memory(self):
         clients = []
