@@ -5,7 +5,7 @@
 
 #include "base/list.h"
 
-enum { READ_AHEAD = 16 * 1024, DEFERRED_READ_AHEAD = 256 };
+enum { READ_AHEAD = 16 * 1024, DEFERRED_READ_AHEAD = 2048 };
 
 struct queued_write {
     uv_write_t request;

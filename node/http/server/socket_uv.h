@@ -25,9 +25,8 @@ struct http_socket {
     unsigned n_writes;   /* that the kernel has not accepted yet */
     bool has_first_byte;
     bool is_reading;
-    bool
-        is_input_deferred; /* nobody consumes the input soon, so reads stay within the read-ahead */
-    bool has_ended;        /* the client sends no more, but may still read */
+    bool is_input_deferred; /* a stream is open, so later requests stay in the kernel */
+    bool has_ended;         /* the client sends no more, but may still read */
     bool is_shut_down;
     bool is_broken;
 };

@@ -273,7 +273,7 @@ class StalledTenantsTest(ClusterTest):
         later = [self.begin("a", "GET /blpop/jobs/0") for _ in range(3)]
         clients += later
         wait_for(lambda: count("blocked_clients") == len(clients), "the commands to block")
-        for client, size in zip(later, (9, 300, 30_000), strict=True):
+        for client, size in zip(later, (9, 3000, 30_000), strict=True):
             client.sendall(b"x" * size)
         for size in sizes:
             clients.append(self.begin("a", "POST /subscribe/news", size, b"c" * size))
@@ -290,7 +290,7 @@ class StalledTenantsTest(ClusterTest):
         client = self.begin("a", "GET /blpop/jobs/0")
         wait_for(lambda: int(self.node.info("clients")["blocked_clients"]), "the command to block")
         client.sendall(request("POST /set/k", login, 30_000, b"v" * 30_000))
-        time.sleep(1.5)  # The node checks once a second whether the client has left.
+        time.sleep(2.5)  # Within two seconds, the node checks whether the client has left.
         self.node.call("RPUSH", "jobs", "job", credentials=login)
         received = b""
         while not received.endswith(b'{"result":"OK"}'):
