@@ -64,7 +64,7 @@ static void check_write_order(const struct op *earlier, const struct op *later) 
     }
     ASSERT(earlier->routing.rank < later->routing.rank);
     if (later->routing.sequence != 0 && earlier->routing.state == OP_POSTPONED) {
-        ASSERT(later->routing.queue == earlier->routing.queue &&
+        ASSERT(earlier->routing.queue != NULL && later->routing.queue == earlier->routing.queue &&
                earlier->routing.queue->state == QUEUE_DRAINING);
     } else if (later->routing.sequence != 0) {
         ASSERT(earlier->routing.sequence != 0 &&

@@ -439,7 +439,9 @@ void apply_once(struct operation *op) {
     struct once_session *session =
         find_open(op->context, op->command, next_session_id(op), op->result);
     uint64_t sequence = next_number(op);
-    uint64_t low = bytes_get_u64(next_arg(op).data); /* The predecessors follow it. */
+    struct slice done = next_arg(op);
+    ASSERT(done.size >= sizeof(uint64_t)); /* The predecessors follow the number. */
+    uint64_t low = bytes_get_u64(done.data);
     if (session == NULL) {
         return;
     }
