@@ -141,6 +141,7 @@ enum error_code shards_open_log(struct shards *shards, struct error *error) {
                                   .segment_size = local->config->segment_size,
                                   .cache_size = local->config->log_cache,
                                   .max_ahead_size = config_usable_memory(local->config) / 16,
+                                  .backlog_size = config_usable_memory(local->config) / 8,
                                   .identity = local->identity.incarnation,
                                   .must_exist = local->identity.boot > 0};
     return log_open(&shards->log, local->loop, &options, error);
@@ -295,6 +296,8 @@ enum error_code shards_open(struct shards *shards, struct error *error) {
     mem_free(options);
     prng_seed(&shards->prng, identity->incarnation ^ identity->boot ^ clock_monotonic_ms());
     shards->replay = (struct replay_budget){.shards = shards->count, .max_us = SHARD_REPLAY_MAX_US};
+    shards->replay.oversized.max_bytes = config_usable_memory(shards->local->config) / 16;
+    list_init(&shards->replay.oversized.line);
     for (unsigned i = 0; i < shards->count && code == ERROR_NONE; i++) {
         open_shard(shards, i);
         code = check_opened(shards, i, error);

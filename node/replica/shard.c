@@ -60,6 +60,7 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard_set_durable(shard, &state, workers_initial_config(options->workers, options->number));
     shard->events = mem_zalloc(1, sizeof *shard->events);
     list_init(&shard->events->applied);
+    list_init(&shard->oversized.link);
     shard_applier_init(shard);
     shard_guard_init(shard);
     shard_lead_init(shard);

@@ -9,6 +9,7 @@
 
 #include "node/replica/cluster_time.h"
 #include "node/replica/once_pool.h"
+#include "node/replica/oversized_entries.h"
 #include "node/worker/deaths.h"
 #include "node/worker/workers_uv.h"
 #include "raft/core/group.h"
@@ -81,6 +82,7 @@ struct replay_budget {
         uint64_t paused_until_ms; /* None starts before then, */
         unsigned lone_flushes;    /* or while one of these is in flight. */
     } compactions;
+    struct oversized_entries oversized;
     struct shard *on_trial; /* is retrying an entry that has ended the process, or NULL */
     bool is_trial_alone;    /* The other replicas have become idle, so the entry may run. */
 };
@@ -204,6 +206,7 @@ struct shard {
     uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
     uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
     struct log_request log_removal;
+    struct oversized_claim oversized;
 
     /* Each part's state is private to one source file. See shard_internal.h. */
     struct shard_events *events;
@@ -382,6 +385,8 @@ static inline bool shard_has_bad_entry(const struct shard *shard) {
     return shard->bad_entry.cause != BAD_ENTRY_NONE;
 }
 bool shard_is_applying(const struct shard *shard);
+/* Whether the oversized entries of other shards are delaying the replica, and have not stalled. */
+bool shard_awaits_oversized_entry(const struct shard *shard);
 struct death_watch *shard_death_watch(const struct shard *shard);
 /* Whether the replica has yet to undo the part of an invalid entry that it has applied. */
 bool shard_is_reopening(const struct shard *shard);

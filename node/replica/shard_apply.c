@@ -291,14 +291,23 @@ static bool has_memory(const struct shard *shard) {
            (shard->state.lacks_space && shard_now_ms(shard) >= shard->applier->overfill_after_ms);
 }
 
+static bool fills_share(const struct shard *shard, uint64_t bytes) {
+    return bytes * shard->options.replay->shards >= THRESHOLD(APPLY_BYTES_OUT);
+}
+
+static bool may_begin_next_entry(struct shard *shard) {
+    uint64_t index = shard->applier->next;
+    uint64_t bytes = log_entry_size(shard->options.log, shard->options.number, index);
+    return !fills_share(shard, bytes) || shard_claim_oversized_entry(shard, index, bytes);
+}
+
 static bool can_apply(const struct shard *shard, uint64_t commit) {
     return !shard->stopped && shard->applier->next <= commit && !shard->applier->is_fetching &&
            !shard->is_replacing && !shard_awaits_child(shard) && has_memory(shard) &&
            !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
-           shard->applier->bytes_in_flight * shard->options.replay->shards <
-               THRESHOLD(APPLY_BYTES_OUT);
+           !fills_share(shard, shard->applier->bytes_in_flight);
 }
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */
@@ -319,7 +328,7 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
     while (!is_alone && shard->applier->next <= commit && job->apply.n_entries < APPLY_ENTRIES &&
            bytes < THRESHOLD(APPLY_BYTES) &&
            log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
-        if (is_split(&entry)) {
+        if (is_split(&entry) || fills_share(shard, entry.payload->size)) {
             payload_unref(entry.payload);
             break;
         }
@@ -344,7 +353,7 @@ void shard_apply_committed(struct shard *shard) {
     commit = shard_guard_limit(shard, commit);
     keep_entries_cached(shard);
     shard_advance_split(shard);
-    while (can_apply(shard, commit)) {
+    while (can_apply(shard, commit) && may_begin_next_entry(shard)) {
         struct log_entry entry;
         if (!log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
             fetch_entries(shard, commit);

@@ -34,6 +34,11 @@ void shard_apply_after(struct shard *shard, uint64_t index);
 bool shard_is_fetching(const struct shard *shard);
 void shard_cancel_fetch(struct shard *shard);
 
+/* ---- shard_oversized.c ---- */
+
+/* Returns true if the replica may read and apply the entry, which it must then begin at once. */
+bool shard_claim_oversized_entry(struct shard *shard, uint64_t index, uint64_t bytes);
+
 /* ---- shard_lead.c ---- */
 
 /* An entry that this node has proposed for the shard itself. */

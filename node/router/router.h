@@ -184,6 +184,8 @@ bool router_runs_long_request(const struct router *router, unsigned shard);
  * A nearly full disk refuses only those that enlarge the state. */
 bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
                            struct result *result);
+/* Whether the node is so short of memory that it would refuse the project a write of this size. */
+bool router_lacks_memory_for_script(const struct router *router, struct slice project, size_t size);
 /* Returns the counter of the bytes that scripts have added on a nearly full disk. The caller
  * maintains it, and the router clears it when this node's leadership ends. */
 int64_t *router_script_reserve_used(struct router *router, unsigned shard);

@@ -125,9 +125,16 @@ static bool only_clears(struct slice command) {
            !command_includes_trait(command, TRAIT_GROWS);
 }
 
-static bool is_spared(const struct router_port *port, struct slice command) {
-    return port->is_spared != NULL &&
-           port->is_spared(port->data, project_owner(command_view(command).project), command.size);
+static bool is_spared(const struct router_port *port, struct slice project, size_t size) {
+    return port->is_spared != NULL && port->is_spared(port->data, project_owner(project), size);
+}
+
+bool router_lacks_memory_for_script(const struct router *router, struct slice project,
+                                    size_t size) {
+    const struct router_port *port = &router->options.port;
+    enum memory_level level = port->memory(port->data);
+    return level >= MEMORY_NO_READS_OR_WRITES ||
+           (level >= MEMORY_NO_WRITES && !is_spared(port, project, size));
 }
 
 /* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
@@ -140,5 +147,6 @@ bool lead_lacks_memory(const struct route *route, const struct forward *forward)
     enum memory_level level = port->memory(port->data);
     return level >= MEMORY_NO_READS_OR_WRITES ||
            (level >= MEMORY_NO_WRITES && (forward->flags & FORWARD_WRITE) != 0 &&
-            !only_clears(forward->command) && !is_spared(port, forward->command));
+            !only_clears(forward->command) &&
+            !is_spared(port, command_view(forward->command).project, forward->command.size));
 }

@@ -1,4 +1,6 @@
 /* Proposes a batch's effects, and learns which of its scripts had a conflict. */
+#include "base/fair_share.h"
+#include "base/threshold.h"
 #include "node/scripts/scripts_internal.h"
 
 void commit_hold_if_contended(struct script_queue *queue, const struct run *first) {
@@ -7,6 +9,24 @@ void commit_hold_if_contended(struct script_queue *queue, const struct run *firs
     if (is_contended && !queue->is_read_only) {
         router_hold(router, queue->shard, script_queue_project(queue), &queue->hold);
     }
+}
+
+/* A call is admitted by its own size, which says nothing about the size of its effects. */
+bool commit_has_memory(const struct script_queue *queue) {
+    const struct scripts *scripts = queue->scripts;
+    uint64_t script_entry_bytes = scripts->options.entry_bytes;
+    uint64_t limit = THRESHOLD(script_entry_bytes), bytes = 0;
+    if (queue->effects->size <= limit / SCRIPTS_EQUAL_PART_DIVISOR / scripts->queues.count) {
+        return true;
+    }
+    HASH_EACH(const struct script_queue, other, &scripts->queues, link) {
+        bytes += other != queue && other->effects != NULL ? other->effects->size : 0;
+        bytes += other->index != 0 ? other->entry_bytes : 0;
+    }
+    /* The second half of the memory keeps the largest effects from displacing smaller ones. */
+    return (bytes < limit || fair_share_allows(2 * limit, bytes, queue->effects->size)) &&
+           !router_lacks_memory_for_script(scripts->options.router, script_queue_project(queue),
+                                           queue->effects->size);
 }
 
 /* Returns true if run_is_wanted() equals `wanted` for any of the runs. */
@@ -52,6 +72,7 @@ static void append_if_due(struct script_queue *queue) {
         run->has_conflict = false;
     }
     queue->index = index;
+    queue->entry_bytes = queue->effects->size;
     queue->was_held = queue->began_held && queue->hold.route != NULL;
     payload_unref(queue->effects);
     queue->effects = NULL;

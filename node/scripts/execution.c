@@ -69,10 +69,27 @@ static void answer_delegated(struct script_queue *queue) {
     run_answer(queue, script_queue_first(queue), &queue->rows_read);
 }
 
+static void pause_queue(struct script_queue *queue) {
+    queue->not_before_ms = scripts_now(queue->scripts) + SCRIPTS_PAUSE_MS;
+}
+
+/* The scripts run again one at a time, so that small ones do not wait for memory as a group. */
+static void discard_effects(struct script_queue *queue) {
+    queue->n_discards++;
+    queue->n_unbatched += list_count(&queue->batch);
+    pause_queue(queue);
+    script_queue_end_batch(queue);
+}
+
 static void finish_batch(struct script_queue *queue) {
     if (queue->is_delegated) {
         answer_delegated(queue);
     }
+    if (queue->effects != NULL && !commit_has_memory(queue)) {
+        discard_effects(queue);
+        return;
+    }
+    queue->n_discards = 0;
     if (queue->effects != NULL) {
         queue->duration_ms = scripts_now(queue->scripts) - queue->started_ms;
         /* Applying the effects may take as long as computing them. */
@@ -261,10 +278,6 @@ static void describe_stop(const struct script_queue *queue, char text[ERROR_MESS
             "in total (script_time_ms); nothing was written",
             queue->cpu_limit_ms);
     }
-}
-
-static void pause_queue(struct script_queue *queue) {
-    queue->not_before_ms = scripts_now(queue->scripts) + SCRIPTS_PAUSE_MS;
 }
 
 /* Returns NULL if the batch has no such position. */

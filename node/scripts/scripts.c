@@ -35,11 +35,10 @@ static void answer_kill(struct script_queue *queue, struct run *run) {
 /* A few large calls can fill the whole limit, so a project that stays far below an equal part is
  * always admitted. */
 static bool has_room(const struct script_queue *queue, uint64_t bytes) {
-    enum { EQUAL_PART_DIVISOR = 8 };
     const struct scripts *scripts = queue->scripts;
     uint64_t limit = scripts->options.queue_bytes;
     return fair_share_allows(limit, scripts->waiting_bytes, queue->bytes) ||
-           queue->bytes + bytes <= limit / EQUAL_PART_DIVISOR / scripts->queues.count;
+           queue->bytes + bytes <= limit / SCRIPTS_EQUAL_PART_DIVISOR / scripts->queues.count;
 }
 
 static void add_run(struct script_queue *queue, struct run *run) {
@@ -137,7 +136,8 @@ static const char *reason_to_give_up(const struct script_queue *queue, const str
         return NULL;
     }
     bool may_wait = script_queue_has_level_6(queue);
-    if (may_wait ? run->n_attempts >= SCRIPTS_ATTEMPTS : run->tries > 0) {
+    if (queue->n_discards >= SCRIPTS_ATTEMPTS ||
+        (may_wait ? run->n_attempts >= SCRIPTS_ATTEMPTS : run->tries > 0)) {
         return "concurrent writes or other large scripts interrupted this script on every run; "
                "this attempt had no effect; try again";
     }

@@ -14,7 +14,7 @@ enum {
     SCRIPTS_WAIT_MS = 3000, /* how long a script waits without progress */
     /* After SCRIPTS_WAIT_MS, a script fails if it has been started this many times. */
     SCRIPTS_ATTEMPTS = 6,
-    SCRIPTS_PAUSE_MS = 500,   /* after a project's process had to be stopped */
+    SCRIPTS_PAUSE_MS = 500,   /* after a process was stopped, or effects lacked memory */
     SCRIPTS_LONG_MS = 250,    /* A batch that has run for this time needs a slot for long ones. */
     SCRIPTS_RESERVED_MS = 20, /* A batch reserves a sandbox for this long while it reads. */
     /* These limit the batches that are reading, and therefore the memory for their rows. */
@@ -23,6 +23,8 @@ enum {
     SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */
     SCRIPTS_READ_TRIES = 3       /* attempts of a read-only script before the leader runs it */
 };
+/* A project that uses at most this fraction of an equal part of a limit is always admitted. */
+enum { SCRIPTS_EQUAL_PART_DIVISOR = 8 };
 /* The overhead charged for each queued call. */
 #define SCRIPTS_CALL_OVERHEAD_BYTES 1024
 /* The size of this node's source cache for read-only scripts. */
@@ -84,11 +86,12 @@ struct script_queue {
     enum script_queue_state state;
     struct list_node waiting; /* struct run */
     uint64_t bytes;           /* memory charged to the project's fair share */
-    uint64_t not_before_ms;   /* delays the next batch after a script was killed */
+    uint64_t not_before_ms;   /* delays the next batch: see SCRIPTS_PAUSE_MS */
     uint64_t until_ms; /* when the reservation (SCRIPT_QUEUE_READING) or the run has to end */
     uint64_t contended_until_ms;
     uint64_t progress_ms; /* when the queue was last known or expected to be working */
     unsigned n_timeouts;  /* of consecutive batches */
+    unsigned n_discards;  /* consecutive batches whose effects lacked memory */
     bool expects_long;    /* The next batch waits for a slot for long batches. */
     struct router_hold hold;
     uint64_t ahead_ms; /* how far in the future the batch runs: see next_ahead_ms() */
@@ -97,6 +100,7 @@ struct script_queue {
      * that had a conflict remain, until they can return to the queue. */
     struct list_node proposed;
     uint64_t index;         /* of its entry, or 0 once its outcome is known */
+    uint64_t entry_bytes;   /* the size of that entry */
     uint64_t overlap_bytes; /* the next batch starts early once `bytes` has reached this */
     bool was_held;          /* from its start until it was proposed */
 
@@ -297,6 +301,8 @@ bool batch_handle_results(struct script_queue *queue, struct buffer *frame, stru
 /* Holds the project's other writes if the batch that starts with `first` is likely to conflict with
  * them. */
 void commit_hold_if_contended(struct script_queue *queue, const struct run *first);
+/* Whether the node can keep queue->effects until they are applied. */
+bool commit_has_memory(const struct script_queue *queue);
 /* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
  * again if part of that has to. */
 void commit_propose(struct script_queue *queue);

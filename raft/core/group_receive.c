@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/checked.h"
+#include "base/threshold.h"
 #include "raft/core/group_internal.h"
 #include "raft/core/quorum.h"
 
@@ -102,15 +103,28 @@ static bool is_maintenance(const struct group_port *port, const struct raft_wire
     return true;
 }
 
+static uint64_t entry_bytes(const struct peer_message *message) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < message->n_attachments; i++) {
+        bytes += message->attachments[i]->size;
+    }
+    return bytes;
+}
+
+/* Entries stay in memory until they are written, and leaders limit only the number that they send
+ * ahead. Small messages have a higher limit, so that large ones of other shards do not displace
+ * them. */
+static bool outpaces_disk(const struct group *group, const struct peer_message *message) {
+    bool is_bulk = entry_bytes(message) > THRESHOLD(GROUP_NORMAL_BYTES);
+    return log_is_backlogged(group->options.log, is_bulk ? 1 : 2);
+}
+
 /* Reserves disk space for the entries and their effect on the state machine. Maintenance entries
  * need only log space. A new leader must commit such entries before it can even reject requests. */
 static bool reserve_disk_space(const struct group *group, const struct raft_wire *wire,
                                const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
-    uint64_t bytes = 0;
-    for (unsigned i = 0; i < message->n_attachments; i++) {
-        bytes += message->attachments[i]->size;
-    }
+    uint64_t bytes = entry_bytes(message);
     const struct log *log = group->options.log;
     /* The leader accepts no more writes, but it cannot serve reads after an election unless the
      * entries that it already has commit. */
@@ -172,7 +186,8 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
         }
         return 0;
     }
-    if ((n > 0 && !reserve_disk_space(group, wire, message)) || is_truncated(group, *prev_index)) {
+    if ((n > 0 && (outpaces_disk(group, message) || !reserve_disk_space(group, wire, message))) ||
+        is_truncated(group, *prev_index)) {
         anchor_at_committed(group, prev_index, prev_term);
         return 0;
     }

@@ -469,8 +469,8 @@ static void send_append(struct group *group, const struct raft_message *message)
         return;
     }
     queue_entries(peer, args->prev_log_index, args->n_entries);
-    /* libraft counts these entries as a heartbeat, but they may have to wait for the link. */
-    if (!peer->reading && !append_queue_is_empty(&peer->queue) &&
+    /* libraft counts these entries as a heartbeat, but they may wait for the disk or the link. */
+    if (!append_queue_is_empty(&peer->queue) &&
         group->now_ms >= peer->append_sent_ms + group->options.heartbeat_ms) {
         send_heartbeat(group, peer, args->prev_log_index, args->prev_log_term, 0);
     }

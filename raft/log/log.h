@@ -32,6 +32,7 @@ struct log_options {
      * that lost its votes and entries must not participate under its old identity. */
     bool must_exist;
     uint64_t max_ahead_size; /* lowers LOG_AHEAD_SIZE, unless it is 0 */
+    uint64_t backlog_size;   /* see log_is_backlogged(); 0 means no limit */
 };
 
 enum log_entry_kind {
@@ -103,6 +104,9 @@ uint64_t log_group_bytes(const struct log *log, unsigned group);
 bool log_lookup(const struct log *log, unsigned group, uint64_t index, uint64_t *term,
                 enum log_entry_kind *kind);
 
+/* Returns the size of an entry's payload, or 0 if the log does not contain `index`. */
+uint64_t log_entry_size(const struct log *log, unsigned group, uint64_t index);
+
 /* Queues `n` entries for `group`, starting at index `first`, which must not leave a gap. Existing
  * entries at or after `first` are replaced, which is how Raft discards a conflicting suffix. The
  * log takes its own references to the payloads, and the entries are readable immediately. The
@@ -137,6 +141,9 @@ void log_submit_pending(struct log *log);
 /* Returns true if recent syncs took a millisecond or more on average. */
 bool log_syncs_slowly(const struct log *log);
 
+/* Returns true if the records that wait for the disk exceed `times` log_options.backlog_size. */
+bool log_is_backlogged(const struct log *log, unsigned times);
+
 /* Returns a cached entry with a new payload reference, or false on a cache miss. Never reads the
  * disk. LOG_ENTRY_CHANGE entries are always cached. */
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry);
@@ -152,7 +159,7 @@ void log_keep_cached_from(struct log *log, unsigned group, uint64_t index);
  * payload, but at least one entry. `done` runs on the event loop and takes ownership of the payload
  * references; the array is freed when it returns. On failure, `n` is 0. ERROR_CORRUPT reports a
  * corrupt record, and ERROR_INVALID a range that was overwritten, reset or truncated during the
- * read. */
+ * read. Reads of several megabytes run one at a time, which bounds their memory. */
 typedef void (*log_read_done)(void *data, enum error_code code, uint64_t first,
                               struct log_entry *entries, unsigned n);
 void log_read(struct log *log, unsigned group, uint64_t first, unsigned n, uint64_t max_bytes,

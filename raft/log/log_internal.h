@@ -64,6 +64,7 @@ struct log {
     struct log_op_list pending; /* not yet submitted to the log thread */
     bool pending_urgent;
     uint64_t queued_bytes;
+    uint64_t backlog_size;
     uint64_t free_bytes;
     /* Writes whose completions the event loop has not seen are in this segment or a later one. */
     uint32_t settled_segment;
@@ -89,7 +90,8 @@ struct log {
 
     bool relocating;
     unsigned relocations;   /* queued and not yet on disk */
-    struct list_node reads; /* reads in progress */
+    struct list_node reads; /* reads in progress, including large ones that await their turn */
+    bool is_reading_large;
 
     bool closing;
     unsigned open_handles;

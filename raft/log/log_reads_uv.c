@@ -82,8 +82,10 @@ static bool record_matches(const struct log_record *record, const struct log_rea
            record->size == item->size;
 }
 
-/* Verifies a record and copies its payload. `bytes` starts at the item's offset. */
-static bool item_parse(struct log_read_item *item, struct slice bytes, uint32_t seed) {
+/* Verifies the record at offset `at` of the span, and takes its payload. A record above SPAN_MAX is
+ * alone in its span, and keeps that memory. */
+static bool item_parse(struct log_read_item *item, struct buffer *span, size_t at, uint32_t seed) {
+    struct slice bytes = slice_make(span->data + at, span->size - at);
     struct log_record record;
     if (!log_record_decode_at(bytes, item_offset(item), seed, &record) ||
         !record_matches(&record, item)) {
@@ -93,7 +95,12 @@ static bool item_parse(struct log_read_item *item, struct slice bytes, uint32_t 
     if (crc32c(0, payload.data, payload.size) != record.payload_crc) {
         return false;
     }
-    item->entry.payload = payload_copy(payload);
+    if (payload.size > THRESHOLD(SPAN_MAX)) {
+        struct buffer moved = buffer_reuse(span, (struct slice){0}, payload);
+        item->entry.payload = payload_from_buffer(&moved);
+    } else {
+        item->entry.payload = payload_copy(payload);
+    }
     return true;
 }
 
@@ -113,8 +120,7 @@ static enum error_code span_read(struct log_read_batch *batch, unsigned from, un
     for (unsigned k = from; k < from + n; k++) {
         struct log_read_item *item = &batch->items[k];
         size_t at = (size_t)(item_offset(item) - offset);
-        if (at > buffer->size ||
-            !item_parse(item, slice_make(buffer->data + at, buffer->size - at), seed)) {
+        if (at > buffer->size || !item_parse(item, buffer, at, seed)) {
             return ERROR_CORRUPT;
         }
     }
@@ -164,6 +170,9 @@ struct read {
     enum error_code code;
     struct log_read_batch batch;
     struct segment **segments; /* a segment reference per item, or NULL if cached */
+    uint64_t disk_bytes;       /* of the entries that are not cached */
+    uv_after_work_cb after;
+    bool is_waiting; /* for another large read */
 };
 
 static void read_work(uv_work_t *work) {
@@ -197,6 +206,7 @@ static void read_add(struct read *read, unsigned group, uint64_t index,
         segment->readers++;
         read->segments[read->batch.n] = segment;
         item->file = segment->file;
+        read->disk_bytes += entry->size;
     }
     if (!entry->pending) {
         item->location = entry->location;
@@ -220,10 +230,40 @@ static void read_free(struct read *read) {
     mem_free(read);
 }
 
+/* Every group can have a read for each follower, and each read returns at least one entry. */
+static bool read_is_large(const struct read *read) {
+    return read->disk_bytes > THRESHOLD(SPAN_MAX);
+}
+
+static void read_submit(struct read *read) {
+    struct log *log = read->log;
+    read->is_waiting = read_is_large(read) && log->is_reading_large;
+    if (!read->is_waiting) {
+        log->is_reading_large = log->is_reading_large || read_is_large(read);
+        int result = uv_queue_work(log->loop, &read->work, read_work, read->after);
+        ASSERT(result == 0);
+    }
+}
+
 static void read_start(struct read *read, uv_after_work_cb after) {
     list_push(&read->log->reads, &read->node);
-    int result = uv_queue_work(read->log->loop, &read->work, read_work, after);
-    ASSERT(result == 0);
+    read->after = after;
+    read_submit(read);
+}
+
+/* Releases what a read needed while it was running. */
+static void read_end(struct read *ended) {
+    read_release_segments(ended);
+    if (!read_is_large(ended)) {
+        return;
+    }
+    ended->log->is_reading_large = false;
+    LIST_EACH(struct read, read, &ended->log->reads, node) {
+        if (read->is_waiting) {
+            read_submit(read);
+            return;
+        }
+    }
 }
 
 /* Returns true if the log still contains all entries that were read. */
@@ -275,7 +315,7 @@ static void read_after(uv_work_t *work, int status) {
     (void)status;
     struct read *read = work->data;
     struct log *log = read->log;
-    read_release_segments(read);
+    read_end(read);
     if (read->code == ERROR_NONE || read->code == ERROR_CORRUPT) {
         if (!read_still_valid(read)) {
             read->code = ERROR_INVALID;
@@ -345,7 +385,7 @@ static void relocate_after(uv_work_t *work, int status) {
     (void)status;
     struct read *read = work->data;
     struct log *log = read->log;
-    read_release_segments(read);
+    read_end(read);
     log->relocating = false;
     if (read->code != ERROR_NONE && !log->closing && !read_was_moved(read) &&
         read_still_valid(read)) {

@@ -231,6 +231,11 @@ bool log_lookup(const struct log *log, unsigned group, uint64_t index, uint64_t 
     return true;
 }
 
+uint64_t log_entry_size(const struct log *log, unsigned group, uint64_t index) {
+    const struct log_index_entry *entry = log_index_get(log->index, group, index);
+    return entry != NULL ? entry->size : 0;
+}
+
 uint16_t log_fingerprint(const struct log *log, unsigned group, uint64_t index) {
     const struct log_index_entry *entry = log_index_get(log->index, group, index);
     return entry != NULL ? entry->fingerprint : LOG_FINGERPRINT_UNKNOWN;
@@ -318,6 +323,11 @@ bool log_pinned_by(const struct log *log, unsigned max_segments, unsigned *group
 
 bool log_syncs_slowly(const struct log *log) {
     return log->recent_sync_us >= SLOW_SYNC_US;
+}
+
+bool log_is_backlogged(const struct log *log, unsigned times) {
+    uint64_t backlog_size = log->backlog_size;
+    return backlog_size > 0 && log->queued_bytes > times * THRESHOLD(backlog_size);
 }
 
 struct log_stats log_stats(struct log *log) {
@@ -455,6 +465,7 @@ static struct log *log_new(struct uv_loop_s *loop, const struct log_options *opt
     };
     log->index = log_index_new(options->n_groups, options->cache_size);
     log_index_limit_ahead(log->index, options->max_ahead_size);
+    log->backlog_size = options->backlog_size;
     log->next_ticket = 1;
     log_op_list_init(&log->pending);
     log_op_list_init(&log->shared.queued);

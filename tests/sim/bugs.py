@@ -816,6 +816,31 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a write that waits for the memory permit lets other clients go first",
         "scenario/no_client_starves", "node/router/schedule/resend.c",
         "    if (denial != WAIT_NONE) {", "    if (false) {"),
+    "oversized-everywhere": (
+        "a follower applies an oversized entry in every shard at once",
+        "scenario/rows_of_one_oversized_entry", "node/replica/shard_oversized.c",
+        "    return claim->is_granted;", "    return true;"),
+    "oversized-until-applied": (
+        "the claim of an oversized entry ends before its rows are flushed",
+        "scenario/rows_of_one_oversized_entry", "node/replica/shard_oversized.c",
+        "state->flushed_index < index && state->is_full", "false && state->is_full"),
+    "log-backlog-unlimited": (
+        "a follower accepts entries faster than its disk stores them",
+        "scenario/queues_a_limited_number", "raft/log/log_uv.c",
+        "    return backlog_size > 0 && ", "    return false && "),
+    "script-effects-unlimited": (
+        "a leader keeps the large effects of any number of scripts",
+        "scenario/effects_of_one_script_at_a_time", "node/scripts/commit.c",
+        "    return (bytes < limit ||", "    return (true ||"),
+    "script-discards-uncounted": (
+        "scripts whose effects lack memory fail one by one, seconds apart",
+        "scenario/fail_together_while_memory", "node/scripts/execution.c",
+        "    queue->n_discards++;\n", ""),
+    "silent-while-reading": (
+        "a leader sends no heartbeats to a follower while it reads entries for it",
+        "scenario/heartbeats_while_its_entries", "raft/core/group_send.c",
+        "    if (!append_queue_is_empty(&peer->queue) &&",
+        "    if (!peer->reading && !append_queue_is_empty(&peer->queue) &&"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

@@ -116,6 +116,9 @@ static const struct {
     {"max_output", 4096},
     /* Parts of a node's memory. */
     {"once_bytes", 524288},
+    {"oversized_bytes", 1024},
+    {"backlog_size", 16384},
+    {"script_entry_bytes", 16384},
     {"LARGE_RESULTS_BYTES", 16384},
 };
 

@@ -133,6 +133,9 @@ const uint64_t *router_waited_ms(const struct router *router) {
 void timeouts_watch_worker(struct route *route, uint64_t now_ms) {
     const struct router_port *port = &route->router->options.port;
     unsigned steps = workers_long_steps(route->shard->options.workers, route->number);
+    if (shard_awaits_oversized_entry(route->shard)) {
+        steps += (unsigned)(now_ms / WORKER_LONG_STEP_MS); /* like a wait for the memory permit */
+    }
     if (steps == route->progress.long_steps) {
         return;
     }

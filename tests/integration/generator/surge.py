@@ -1,6 +1,7 @@
 """Sends a costly request to all shards at once, through followers, while a node catches up."""
 
 import collections
+import os
 import random
 import shlex
 import threading
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from generator.bystanders import TRANSIENT, Bystanders, logins_in_progress
 from generator.request import Request
 from generator.watchdog import STALL_S, Fault, WatchedClient
+from harness.disk import DiskFaults
 from harness.resp import Client, ConnectionLost, ReplyError, shards_of
 
 QUOTA = 384 << 20  # limits the disk space of a run
@@ -26,6 +28,7 @@ def known_requests(setup):
         Request("string", (grow,), 4 * within_budget, "multi"),
         Request("string-huge", ("COPY k c# REPLACE",), 8),
         Request("string", (grow,), 3, "script"),
+        Request("string", (f"SET v# <{setup.max_value}*x>",), 3, "multi"),
         Request("string-huge", ("GET k", "APPEND a x"), 3, "multi"),
         Request("string-huge", ("MGET k k k",), 1, "http"),
         Request("string", ("MSET {300000:m# 1}",)),
@@ -38,6 +41,7 @@ def known_requests(setup):
 class Surge:
     def __init__(self, target, seed, report, max_wait_s=STALL_S):
         self.target = target
+        self.disk_faults = DiskFaults(target.cluster.directory)
         self.watchdog = target.watchdog
         self.rng = random.Random(seed)
         self.report = report
@@ -52,8 +56,9 @@ class Surge:
         self.bystanders.stopping.set()
         self.pool.shutdown(wait=False)
 
-    def run(self, request):
-        """A node misses the first volley, and applies it during the second. Returns the results."""
+    def run(self, request, disk_hangs=False):
+        """A node is down for the first volley, or cannot store it, and applies it during the
+        second. Returns the results."""
         began = time.monotonic()
         self.peak_mib = 0
         absent = self.rng.choice(self.target.cluster.nodes)
@@ -61,12 +66,15 @@ class Surge:
             self.wait(self.start_in_all_shards(self.load, self.target.datasets[request.data]))
             self.settle()
             self.stop_node(absent)
+            if disk_hangs:
+                self.restart_with_hanging_disk(absent)
             results = self.volley(request)
             results += self.volley(request, absent)
             self.settle()
         except (Fault, OSError, ReplyError) as error:
             cause = self.target.cause_of(error)
-            raise Fault(f"{cause}\n      REQUEST={shlex.quote(str(request))}") from error
+            replay = f"REQUEST={shlex.quote(str(request))}" + " REQUEST_DISK_HANGS=1" * disk_hangs
+            raise Fault(f"{cause}\n      {replay}") from error
         seconds = time.monotonic() - began
         self.report(f"{seconds:4.0f} s {self.peak_mib:4.0f} MiB {request} {dict(results)}")
         return results
@@ -78,12 +86,27 @@ class Surge:
         self.target.clients.pop(node).close()
         node.kill()
 
+    def restart_with_hanging_disk(self, node):
+        others = self.watchdog.nodes
+        self.target.start_node(node, self.disk_faults.environment())
+        self.watchdog.nodes = self.target.cluster.nodes
+        self.settle()
+        self.watchdog.nodes = others
+        self.target.clients.pop(node).close()
+        self.disk_faults.hang()
+
+    def bring_back(self, node):
+        if os.path.exists(self.disk_faults.hang_trigger):
+            self.disk_faults.resume()
+        else:
+            self.target.start_node(node)
+        self.watchdog.nodes = self.target.cluster.nodes
+
     def volley(self, request, returning=None):
         with logins_in_progress(self.watchdog.nodes, self.others):
             futures = self.start_in_all_shards(self.send, request)
             if returning is not None:
-                self.target.start_node(returning)
-                self.watchdog.nodes = self.target.cluster.nodes
+                self.bring_back(returning)
             return collections.Counter(self.wait(futures))
 
     def start_in_all_shards(self, work, argument):

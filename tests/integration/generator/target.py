@@ -116,8 +116,8 @@ class Target:
         while list(self.roles.values()).count("none") < self.setup.n_nodes - 3:
             self.wait_for_replicas()
 
-    def start_node(self, node):
-        node.run(Options.binary, {}, self.limit_process)
+    def start_node(self, node, environment=None):
+        node.run(Options.binary, environment or {}, self.limit_process)
 
     def limit_process(self):
         end_with_parent()

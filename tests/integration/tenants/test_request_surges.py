@@ -1,7 +1,9 @@
 """Costly requests in all shards at once must fit the memory of a node: see docs/testing.md."""
 
+import functools
 import itertools
 import os
+import random
 import time
 
 from generator.campaign import Campaign
@@ -42,20 +44,29 @@ class RequestSurgeTest(ClusterTest):
     def soak(self, setup):
         target = self.start_target(setup)
         requests = list(map(Request.parse, os.environ.get("REQUEST", "").splitlines()))
+        disk_hangs = itertools.repeat("REQUEST_DISK_HANGS" in os.environ)
         if not requests:
             # The lists alternate, because a slow machine may not reach the end of either.
             pairs = itertools.zip_longest(known_requests(setup), self.find_costliest(target))
             requests = itertools.cycle([each for pair in pairs for each in pair if each])
+            disk_hangs = iter(functools.partial(random.Random(SEED).choice, (False, True)), None)
         surge = self.start_surge(target, max_wait_s=MAX_WAIT_S)
         deadline = time.monotonic() + SECONDS
         for request in itertools.takewhile(lambda _: time.monotonic() < deadline, requests):
-            surge.run(request)
+            surge.run(request, next(disk_hangs))
         self.report(surge.bystanders)
 
     @long
     def test_transactions_that_use_their_whole_budget(self):
         setup = Setup(n_shards=4, max_value=4 << 20, max_memory=256 << 20, limit=384 << 20)
         results = self.start_surge(self.start_target(setup)).run(known_requests(setup)[0])
+        self.assertIn("OK", results)
+
+    @long
+    def test_large_entries_reach_a_node_whose_disk_hangs(self):
+        setup = Setup(n_shards=32, max_value=4 << 20, max_memory=256 << 20, limit=512 << 20)
+        request = Request("string", (f"SETBIT b# {8 * setup.max_value - 1} 1",), 5, "script")
+        results = self.start_surge(self.start_target(setup)).run(request, disk_hangs=True)
         self.assertIn("OK", results)
 
     @big

@@ -580,6 +580,30 @@ TEST_WITH(read_of_cut_range_is_invalid, setup, teardown) {
     assert_int_equal(reading.n, 0);
 }
 
+TEST_WITH(large_reads_take_turns_and_finish_before_the_log_closes, setup, teardown) {
+    enum { LARGE_READS = 4, LARGE_BYTES = 5 << 20 };
+    struct fixture *f = *state;
+    struct reading readings[LARGE_READS] = {0};
+    open_log(f);
+    /* The first entry is the largest, so concurrent reads would not finish in order. */
+    append_range(f, 0, 1, 1, 1, 4 * LARGE_BYTES);
+    append_range(f, 0, 2, LARGE_READS, 1, LARGE_BYTES);
+    reopen_log(f); /* nothing cached */
+    for (unsigned i = 0; i < LARGE_READS; i++) {
+        log_read(f->log, 0, 1 + i, 1, MIB, on_read, &readings[i]);
+    }
+    while (!readings[1].done) {
+        uv_run(&f->loop, UV_RUN_ONCE);
+    }
+    assert_true(readings[0].done);
+    close_log(f);
+    for (unsigned i = 0; i < LARGE_READS; i++) {
+        assert_int_equal(readings[i].n, 1);
+        assert_entry(0, 1 + i, 1, i == 0 ? 4 * LARGE_BYTES : LARGE_BYTES, readings[i].entries);
+        reading_free(&readings[i]);
+    }
+}
+
 TEST_WITH(damage_is_noticed_by_a_read, setup, teardown) {
     struct fixture *f = *state;
     open_log(f);

@@ -112,6 +112,12 @@ void log_truncate_prefix(struct log *log, unsigned group, uint64_t index) {
     }
 }
 
+bool log_is_backlogged(const struct log *log, unsigned times) {
+    (void)log;
+    (void)times;
+    return false;
+}
+
 bool log_has_space(const struct log *log) {
     return !log->is_full;
 }
