@@ -136,8 +136,11 @@ static const char *reason_to_give_up(const struct script_queue *queue, const str
         return NULL;
     }
     bool may_wait = script_queue_has_level_6(queue);
-    if (queue->n_discards >= SCRIPTS_ATTEMPTS ||
-        (may_wait ? run->n_attempts >= SCRIPTS_ATTEMPTS : run->tries > 0)) {
+    if (queue->n_discards >= SCRIPTS_ATTEMPTS) {
+        return "the leader has no memory for the writes of this project's scripts (max_memory); "
+               "this attempt had no effect; try again";
+    }
+    if (may_wait ? run->n_attempts >= SCRIPTS_ATTEMPTS : run->tries > 0) {
         return "concurrent writes or other large scripts interrupted this script on every run; "
                "this attempt had no effect; try again";
     }

@@ -113,10 +113,13 @@ static uint64_t entry_bytes(const struct peer_message *message) {
 
 /* Entries stay in memory until they are written, and leaders limit only the number that they send
  * ahead. Small messages have a higher limit, so that large ones of other shards do not displace
- * them. */
-static bool outpaces_disk(const struct group *group, const struct peer_message *message) {
+ * them. Entries behind a gap are left for libraft to reject, which makes the leader stop sending.
+ */
+static bool outpaces_disk(const struct group *group, const struct raft_wire *wire,
+                          const struct peer_message *message) {
     bool is_bulk = entry_bytes(message) > THRESHOLD(GROUP_NORMAL_BYTES);
-    return log_is_backlogged(group->options.log, is_bulk ? 1 : 2);
+    return log_is_backlogged(group->options.log, is_bulk ? 1 : 2) &&
+           wire->append.prev_index <= group_last_index(group);
 }
 
 /* Reserves disk space for the entries and their effect on the state machine. Maintenance entries
@@ -186,7 +189,8 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
         }
         return 0;
     }
-    if ((n > 0 && (outpaces_disk(group, message) || !reserve_disk_space(group, wire, message))) ||
+    if ((n > 0 &&
+         (outpaces_disk(group, wire, message) || !reserve_disk_space(group, wire, message))) ||
         is_truncated(group, *prev_index)) {
         anchor_at_committed(group, prev_index, prev_term);
         return 0;
@@ -406,6 +410,10 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     message->append_entries_result.capacity = 0;
     if (peer != NULL && rejected > 0) {
         peer->queued_index = 0; /* libraft may queue entries again in this step */
+        /* The rest of the queue lies behind the follower's gap, and would be rejected too. */
+        if (wire->term == raft_current_term(&group->raft) && last_index < peer->queue.prev) {
+            append_queue_clear(&peer->queue);
+        }
     }
     deliver(group, message);
     if (peer == NULL || libraft_state(&group->raft) != RAFT_LEADER ||

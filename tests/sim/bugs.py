@@ -841,6 +841,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/heartbeats_while_its_entries", "raft/core/group_send.c",
         "    if (!append_queue_is_empty(&peer->queue) &&",
         "    if (!peer->reading && !append_queue_is_empty(&peer->queue) &&"),
+    "sends-behind-gap": (
+        "a leader sends a whole window of entries to a follower that has rejected the first ones",
+        "scenario/queues_a_limited_number", "raft/core/group_receive.c",
+        "last_index < peer->queue.prev) {", "false) {"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

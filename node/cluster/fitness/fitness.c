@@ -119,8 +119,9 @@ static const char *describe_worst(unsigned faults) {
 static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t elapsed_ms) {
     struct shard_fitness *own = &fitness->of_shard[shard];
     const struct shard *replica = shards_get(fitness->shards, shard);
-    bool waits_on_purpose =
-        shard_is_making_child(replica) || shards_replay(fitness->shards)->on_trial != NULL;
+    bool waits_on_purpose = shard_is_making_child(replica) ||
+                            shard_awaits_oversized_entry(replica) ||
+                            shards_replay(fitness->shards)->on_trial != NULL;
     if (waits_on_purpose || shard_is_quarantined(replica) ||
         replica->state.applied_index >= group_commit_index(replica->group)) {
         own->stalled_ms = 0;

@@ -1,16 +1,16 @@
 """Sends a costly request to all shards at once, through followers, while a node catches up."""
 
 import collections
-import os
 import random
 import shlex
+import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from generator.bystanders import TRANSIENT, Bystanders, logins_in_progress
 from generator.request import Request
-from generator.watchdog import STALL_S, Fault, WatchedClient
+from generator.watchdog import STALL_S, Fault, WatchedClient, check_memory
 from harness.disk import DiskFaults
 from harness.resp import Client, ConnectionLost, ReplyError, shards_of
 
@@ -41,7 +41,7 @@ def known_requests(setup):
 class Surge:
     def __init__(self, target, seed, report, max_wait_s=STALL_S):
         self.target = target
-        self.disk_faults = DiskFaults(target.cluster.directory)
+        self.hanging = None  # the DiskFaults of the node whose disk hangs
         self.watchdog = target.watchdog
         self.rng = random.Random(seed)
         self.report = report
@@ -88,16 +88,20 @@ class Surge:
 
     def restart_with_hanging_disk(self, node):
         others = self.watchdog.nodes
-        self.target.start_node(node, self.disk_faults.environment())
+        # Each node needs its own trigger, because it keeps its environment after this surge.
+        faults = DiskFaults(tempfile.mkdtemp(dir=self.target.cluster.directory))
+        self.target.start_node(node, faults.environment())
         self.watchdog.nodes = self.target.cluster.nodes
         self.settle()
         self.watchdog.nodes = others
         self.target.clients.pop(node).close()
-        self.disk_faults.hang()
+        self.hanging = faults
+        faults.hang()
 
     def bring_back(self, node):
-        if os.path.exists(self.disk_faults.hang_trigger):
-            self.disk_faults.resume()
+        if self.hanging is not None:
+            self.hanging.resume()
+            self.hanging = None
         else:
             self.target.start_node(node)
         self.watchdog.nodes = self.target.cluster.nodes
@@ -124,7 +128,8 @@ class Surge:
         while not (result := condition()):
             self.watchdog.select(timeout_s=0.1)
             self.bystanders.check()
-            self.peak_mib = max(self.peak_mib, self.watchdog.check_memory(self.target.setup.limit))
+            used_mib = check_memory(self.target.cluster.nodes, self.target.setup.limit)
+            self.peak_mib = max(self.peak_mib, used_mib)
         return result
 
     def find_leaders(self):

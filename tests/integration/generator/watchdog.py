@@ -27,6 +27,14 @@ def resident_bytes(pid):
     return 1024 * sum(map(int, own)) + sum(map(resident_bytes, children))
 
 
+def check_memory(nodes, limit):
+    """Unlike RLIMIT_DATA, a cgroup also counts script processes. Returns the most MiB."""
+    used = max(resident_bytes(node.process.pid) for node in nodes if node.is_running())
+    if used > limit:
+        raise Fault(f"a node and its scripts use {used >> 20} of {limit >> 20} MiB")
+    return used >> 20
+
+
 class Watchdog:
     def __init__(self, nodes):
         self.nodes = nodes
@@ -56,13 +64,6 @@ class Watchdog:
             raise Fault(f"one operation has used more than {self.max_cpu_s} s of CPU time")
         if self.checked - self.began > self.stall_s:
             raise Fault(f"the cluster has not recovered after {self.stall_s} s")
-
-    def check_memory(self, limit):
-        """Unlike RLIMIT_DATA, a cgroup also counts script processes. Returns the most MiB."""
-        used = max(resident_bytes(node.process.pid) for node in self.nodes)
-        if used > limit:
-            raise Fault(f"a node and its scripts use {used >> 20} of {limit >> 20} MiB")
-        return used >> 20
 
     def check_log(self, node):
         with open(node.log_path, "rb") as log:

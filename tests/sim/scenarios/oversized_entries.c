@@ -4,6 +4,7 @@
 
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/platform/posix.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
@@ -71,17 +72,33 @@ SCENARIO_SEEDS(a_follower_holds_the_rows_of_one_oversized_entry_at_a_time, 3) {
     settle_cluster();
 }
 
+static unsigned n_sent_entries;
+
+static bool count_entries(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    n_sent_entries += message->type == PEER_MESSAGE_APPEND ? message->n_attachments : 0;
+    return false;
+}
+
 SCENARIO(a_follower_with_a_stalled_disk_queues_a_limited_number_of_entries) {
-    static const uint8_t value[32 << 10];
+    enum { ENTRIES = 16, HEARTBEATS_PER_S = 20 };
+    static const uint8_t value[20 << 10];
     start(1);
     struct node *leader = leader_of(0), *follower = other_node(leader->id, 0);
     struct conn *conn = conn_open(leader->id);
     follower->host->disk->faults.sync_extra_ns = 3 * SIM_S;
-    for (unsigned i = 0; i < 10; i++) {
+    for (unsigned i = 0; i < ENTRIES; i++) {
         conn_send_value(conn, slice_make(value, sizeof value), "SET large");
         EXPECT_NEXT("OK", conn);
         EXPECT(log_stats(shards_log(follower->server->shards)).queued_bytes < 2 * sizeof value);
     }
+    /* The leader stops each attempt at the first rejection. */
+    net_path(leader->id, follower->id)->bytes_per_s = 8 * MIB;
+    net_path(leader->id, follower->id)->window_bytes = sizeof value;
+    lose_messages(count_entries);
+    run_for_ms(1000);
+    EXPECT(n_sent_entries > 0 && n_sent_entries < 5 * HEARTBEATS_PER_S);
     follower->host->disk->faults.sync_extra_ns = 0;
     settle_cluster();
 }

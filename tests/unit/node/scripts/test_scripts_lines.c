@@ -71,6 +71,14 @@ bool router_refuses_script(const struct router *router, unsigned shard, bool gro
     return w.is_full && grows;
 }
 
+bool router_lacks_memory_for_script(const struct router *router, struct slice project,
+                                    size_t size) {
+    (void)router;
+    (void)project;
+    (void)size;
+    return false;
+}
+
 int64_t *router_script_reserve_used(struct router *router, unsigned shard) {
     (void)router;
     (void)shard;
@@ -350,7 +358,8 @@ static int setup(void **state) {
     w.now_ms = 1000;
     w.free = 1;
     w.level = MACHINE_LEVEL_4;
-    const struct scripts_options options = {.now_ms = now_ms, .queue_bytes = QUEUED_SCRIPTS_BYTES};
+    const struct scripts_options options = {
+        .now_ms = now_ms, .entry_bytes = 512 * MIB, .queue_bytes = QUEUED_SCRIPTS_BYTES};
     w.scripts = scripts_new(&options);
     return 0;
 }
