@@ -14,8 +14,8 @@ void commit_hold_if_contended(struct script_queue *queue, const struct run *firs
 /* A call is admitted by its own size, which says nothing about the size of its effects. */
 bool commit_has_memory(const struct script_queue *queue) {
     const struct scripts *scripts = queue->scripts;
-    uint64_t script_entry_bytes = scripts->options.entry_bytes;
-    uint64_t limit = THRESHOLD(script_entry_bytes), bytes = 0;
+    uint64_t script_data_bytes = scripts->options.data_bytes;
+    uint64_t limit = THRESHOLD(script_data_bytes), bytes = 0;
     if (queue->effects->size <= limit / SCRIPTS_EQUAL_PART_DIVISOR / scripts->queues.count) {
         return true;
     }

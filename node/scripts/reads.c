@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/scripts/scripts_internal.h"
 
 /* Removes the parts that precede the rows. */
@@ -30,11 +31,29 @@ static void check_project(struct script_queue *queue) {
     reads_submit(queue, &queue->check, &command);
 }
 
+/* Far more batches can be reading than can run. One that loses its rows fetches them on demand. */
+static bool may_keep_rows(const struct script_queue *queue) {
+    const struct scripts *scripts = queue->scripts;
+    uint64_t script_data_bytes = scripts->options.data_bytes;
+    uint64_t limit = THRESHOLD(script_data_bytes), bytes = 0;
+    if (queue->state != SCRIPT_QUEUE_READING || queue->rows_read.kind == RESULT_ERROR ||
+        queue->rows_read.data.size <= limit / SCRIPTS_EQUAL_PART_DIVISOR / SCRIPTS_READING_MAX) {
+        return true;
+    }
+    LIST_EACH(const struct script_queue, other, &scripts->busy, state_link) {
+        bytes += other != queue ? other->rows_read.data.size : 0;
+    }
+    return bytes < limit;
+}
+
 static void on_rows(struct script_queue *queue, const struct op *op) {
     if (queue->has_level_5 && queue->rows_read.kind == RESULT_BULK) {
         take_preamble(queue, queue->rows_kind, &queue->rows_read.data);
     } else if (queue->has_level_5 && queue->rows_read.kind != RESULT_ERROR) {
         queue->needs_check = true;
+    }
+    if (!may_keep_rows(queue)) {
+        result_free(&queue->rows_read);
     }
     queue->is_torn = queue->is_torn ||
                      (queue->has_read &&

@@ -17,7 +17,7 @@ enum {
     SCRIPTS_PAUSE_MS = 500,   /* after a process was stopped, or effects lacked memory */
     SCRIPTS_LONG_MS = 250,    /* A batch that has run for this time needs a slot for long ones. */
     SCRIPTS_RESERVED_MS = 20, /* A batch reserves a sandbox for this long while it reads. */
-    /* These limit the batches that are reading, and therefore the memory for their rows. */
+    /* These limit the batches that are reading. */
     SCRIPTS_READING_PER_SHARD = LIMIT_SCRIPTS_RUNNING,
     SCRIPTS_READING_MAX = 4 * LIMIT_SCRIPTS_RUNNING,
     SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */

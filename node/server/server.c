@@ -128,7 +128,7 @@ static void make_scripts(struct server *server) {
                                             .budget_bytes = config_budget_bytes(config),
                                             .default_quota = config->default_quota,
                                             .queue_bytes = config_script_queue_bytes(config),
-                                            .entry_bytes = config_usable_memory(config) / 8,
+                                            .data_bytes = config_usable_memory(config) / 8,
                                             .charger =
                                                 session_host_memory_charger(&server->sessions),
                                             .now_ms = server_now,

@@ -118,7 +118,7 @@ static const struct {
     {"once_bytes", 524288},
     {"oversized_bytes", 1024},
     {"backlog_size", 16384},
-    {"script_entry_bytes", 16384},
+    {"script_data_bytes", 16384},
     {"LARGE_RESULTS_BYTES", 16384},
 };
 

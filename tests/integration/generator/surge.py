@@ -38,19 +38,38 @@ def known_requests(setup):
     ]
 
 
+def crowded_requests(setup):
+    """Each of these makes a node hold a large value for every project."""
+    # A command cannot contain spaces. The search keeps a sandbox busy for a while.
+    slow_read = "return(redis.call('STRLEN',KEYS[1])+(('x'):rep(5000):find('.-y')or(0)))"
+    return [
+        Request("string-huge", (f"EVAL {slow_read} 1 k",)),
+        Request("string-huge", (f"EVAL_RO {slow_read} 1 k",)),
+        Request("string", (f"SETBIT b# {8 * setup.max_value - 1} 1",), 1, "script"),
+        Request("string-huge", ("GET k",), 2, "script"),
+        Request("string-huge", ("GET k",), 2),
+        Request("string-huge", ("GETEX k PERSIST",), 1, "once"),
+        Request("string-huge", ("COPY k c# REPLACE",)),
+    ]
+
+
 class Surge:
-    def __init__(self, target, seed, report, max_wait_s=STALL_S):
+    def __init__(self, target, seed, report, max_wait_s=STALL_S, projects_per_shard=1):
         self.target = target
         self.hanging = None  # the DiskFaults of the node whose disk hangs
         self.watchdog = target.watchdog
         self.rng = random.Random(seed)
         self.report = report
         shards = range(target.setup.n_shards)
-        self.projects = [target.create_project("surge", n, "QUOTA", QUOTA) for n in shards]
+        self.projects = [
+            target.create_project(f"surge{each or ''}", n, "QUOTA", QUOTA)
+            for each in range(projects_per_shard)
+            for n in shards
+        ]
         self.others = [target.create_project("bystander", n) for n in shards]
         self.bystanders = Bystanders(self.watchdog, self.others, max_wait_s)
         self.encoding = threading.Lock()
-        self.pool = ThreadPoolExecutor(len(shards))
+        self.pool = ThreadPoolExecutor(len(self.projects))
 
     def close(self):
         self.bystanders.stopping.set()
@@ -115,7 +134,7 @@ class Surge:
 
     def start_in_all_shards(self, work, argument):
         nodes = self.watchdog.nodes
-        leaders = self.until(self.find_leaders)
+        leaders = self.until(self.find_leaders) * (len(self.projects) // len(self.others))
         followers = [self.rng.choice([x for x in nodes if x.id != each]) for each in leaders]
         return [self.pool.submit(work, *pair, argument) for pair in zip(followers, self.projects)]
 
@@ -159,7 +178,7 @@ class Surge:
         self.until(lambda: all(map(int.__ge__, self.indexes(min, "applied"), committed)))
         self.until(lambda: min(self.bystanders.served.values()) > began)
 
-    # --- one thread per shard ---
+    # --- one thread per project ---
 
     def call(self, node, project, *words):
         """A node that lacks memory may refuse a command, or close its connection."""

@@ -9,13 +9,17 @@ import time
 from generator.campaign import Campaign
 from generator.datasets import make_datasets
 from generator.request import Request
-from generator.surge import Surge, known_requests
+from generator.surge import Surge, crowded_requests, known_requests
 from generator.target import Setup, Target
 from harness.case import ClusterTest, big, long
 from harness.cluster import SEED, Options
 
 SECONDS = 60 * float(os.environ.get("REQUESTS_MINUTES", 30))
 MAX_WAIT_S = float(os.environ.get("REQUESTS_MAX_WAIT_S", 60))
+
+
+def replayed_requests():
+    return list(map(Request.parse, os.environ.get("REQUEST", "").splitlines()))
 
 
 class RequestSurgeTest(ClusterTest):
@@ -43,7 +47,7 @@ class RequestSurgeTest(ClusterTest):
 
     def soak(self, setup):
         target = self.start_target(setup)
-        requests = list(map(Request.parse, os.environ.get("REQUEST", "").splitlines()))
+        requests = replayed_requests()
         disk_hangs = itertools.repeat("REQUEST_DISK_HANGS" in os.environ)
         if not requests:
             # The lists alternate, because a slow machine may not reach the end of either.
@@ -68,6 +72,16 @@ class RequestSurgeTest(ClusterTest):
         request = Request("string", (f"SETBIT b# {8 * setup.max_value - 1} 1",), 5, "script")
         results = self.start_surge(self.start_target(setup)).run(request, disk_hangs=True)
         self.assertIn("OK", results)
+
+    @big
+    def test_soak_crowded(self):
+        setup = Setup(n_shards=8)
+        surge = self.start_surge(
+            self.start_target(setup), max_wait_s=MAX_WAIT_S, projects_per_shard=5
+        )
+        for request in replayed_requests() or crowded_requests(setup):
+            surge.run(request)
+        self.report(surge.bystanders)
 
     @big
     def test_soak_explicit(self):

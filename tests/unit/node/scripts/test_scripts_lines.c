@@ -359,7 +359,7 @@ static int setup(void **state) {
     w.free = 1;
     w.level = MACHINE_LEVEL_4;
     const struct scripts_options options = {
-        .now_ms = now_ms, .entry_bytes = 512 * MIB, .queue_bytes = QUEUED_SCRIPTS_BYTES};
+        .now_ms = now_ms, .data_bytes = 512 * MIB, .queue_bytes = QUEUED_SCRIPTS_BYTES};
     w.scripts = scripts_new(&options);
     return 0;
 }
