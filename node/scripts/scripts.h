@@ -29,7 +29,7 @@ struct scripts_options {
     uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
     uint64_t default_quota;
     uint64_t queue_bytes; /* the limit for queued calls, of which each project gets a fair share */
-    /* The limit for the rows that wait for a sandbox, and that for effects that are not applied. */
+    /* Limits both the rows that wait for a sandbox and, separately, the unapplied effects. */
     uint64_t data_bytes;
     struct memory_charger charger;
     /* For a message, `name` is the channel; see publish_admit(). For any other operation, it is the

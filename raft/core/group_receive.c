@@ -113,13 +113,10 @@ static uint64_t entry_bytes(const struct peer_message *message) {
 
 /* Entries stay in memory until they are written, and leaders limit only the number that they send
  * ahead. Small messages have a higher limit, so that large ones of other shards do not displace
- * them. Entries behind a gap are left for libraft to reject, which makes the leader stop sending.
- */
-static bool outpaces_disk(const struct group *group, const struct raft_wire *wire,
-                          const struct peer_message *message) {
+ * them. */
+static bool outpaces_disk(const struct group *group, const struct peer_message *message) {
     bool is_bulk = entry_bytes(message) > THRESHOLD(GROUP_NORMAL_BYTES);
-    return log_is_backlogged(group->options.log, is_bulk ? 1 : 2) &&
-           wire->append.prev_index <= group_last_index(group);
+    return log_is_backlogged(group->options.log, is_bulk ? 1 : 2);
 }
 
 /* Reserves disk space for the entries and their effect on the state machine. Maintenance entries
@@ -189,9 +186,14 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
         }
         return 0;
     }
-    if ((n > 0 &&
-         (outpaces_disk(group, wire, message) || !reserve_disk_space(group, wire, message))) ||
-        is_truncated(group, *prev_index)) {
+    if (n > 0 && outpaces_disk(group, message)) {
+        /* A message after a gap stays as it is, because its rejection stops the leader. */
+        if (*prev_index <= group_last_index(group)) {
+            anchor_at_committed(group, prev_index, prev_term);
+        }
+        return 0;
+    }
+    if ((n > 0 && !reserve_disk_space(group, wire, message)) || is_truncated(group, *prev_index)) {
         anchor_at_committed(group, prev_index, prev_term);
         return 0;
     }
@@ -410,7 +412,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     message->append_entries_result.capacity = 0;
     if (peer != NULL && rejected > 0) {
         peer->queued_index = 0; /* libraft may queue entries again in this step */
-        /* The rest of the queue lies behind the follower's gap, and would be rejected too. */
+        /* The rest of the queue comes after the follower's gap, and would be rejected too. */
         if (wire->term == raft_current_term(&group->raft) && last_index < peer->queue.prev) {
             append_queue_clear(&peer->queue);
         }

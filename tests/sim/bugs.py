@@ -845,6 +845,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a leader sends a whole window of entries to a follower that has rejected the first ones",
         "scenario/queues_a_limited_number", "raft/core/group_receive.c",
         "last_index < peer->queue.prev) {", "false) {"),
+    "large-result-unreserved": (
+        "writes of all shards return and store large values at once",
+        "scenario/with_a_large_result_waits", "node/machine/keyspace/operation.c",
+        "    return context->request == NULL ||", "    return true ||"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

@@ -383,6 +383,7 @@ static void answer_from_marker(struct operation *op, const struct once_session *
         op->context->keyspace->keeps_expired = true;
         operation_run(op->context, &command, op->result);
         op->context->keyspace->keeps_expired = false;
+        (void)keyspace_reserve_result(op);
         result_encode(&again, op->result);
         replace_with_marker(session, sequence, &again);
     }
@@ -418,6 +419,9 @@ static void note_writer(const struct operation *op, struct once_session *session
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
+    if (!command_is_write(write.kind)) {
+        (void)keyspace_reserve_result(op);
+    }
     if (has_flag(op, COMMAND_FLAG_TENTATIVE) && result_is_empty(op->result)) {
         /* OK tells the gateway to keep waiting, whereas a stored timeout is final. */
         result_free(op->result);

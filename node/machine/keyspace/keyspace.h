@@ -52,6 +52,9 @@ static inline bool has_flag(const struct operation *op, unsigned flag) {
  * error, so a command on keys must not use result_set_error(). */
 #define OP_REFUSE(op, ...) keyspace_refuse(op, (struct refusal){.id = __VA_ARGS__})
 bool keyspace_refuse(struct operation *op, struct refusal refusal);
+/* Reserves the memory for the result of a logged command that has not changed anything yet. Returns
+ * false, and refuses the command, if it is large and has to be postponed. */
+bool keyspace_reserve_result(struct operation *op);
 /* Refuses the command if a value of this size exceeds `max_value`. */
 bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value);
 /* Returns the maximum size of the result's data, which is lower within a transaction. A write that

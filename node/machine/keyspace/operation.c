@@ -111,6 +111,14 @@ static inline bool afford_memory(struct operation *op, int64_t bytes) {
            OP_REFUSE(op, REFUSAL_MEMORY);
 }
 
+/* A gateway cannot foresee the size of such a result, and ONCE stores a copy of it. */
+bool keyspace_reserve_result(struct operation *op) {
+    struct operation_context *context = op->context;
+    return context->request == NULL || context->catalog->state.level < MACHINE_LEVEL_8 ||
+           !operation_may_continue(op) || operation_reserve_memory(context, 0) ||
+           OP_REFUSE(op, REFUSAL_MEMORY);
+}
+
 /* A string that outgrows a cache piece by piece would otherwise evict all other keys. */
 static bool fits_empty_cache(struct operation *op, uint64_t usage) {
     return op->batch != NULL || !project_has_policy(op->project) || op->context->ignores_quota ||

@@ -19,13 +19,16 @@ void read_get(struct operation *op) {
 
 void apply_getdel(struct operation *op) {
     const struct key key = reply_value(op, next_arg(op));
-    keyspace_delete(op, &key);
+    if (keyspace_reserve_result(op)) {
+        keyspace_delete(op, &key);
+    }
 }
 
 void apply_getex(struct operation *op) {
     const struct key key = reply_value(op, next_arg(op));
     uint64_t expires_at_ms;
-    if (key.exists && keyspace_requested_expiry(op, "getex", &expires_at_ms)) {
+    if (key.exists && keyspace_reserve_result(op) &&
+        keyspace_requested_expiry(op, "getex", &expires_at_ms)) {
         keyspace_expire(op, &key, expires_at_ms);
     }
 }
@@ -80,6 +83,9 @@ void apply_set(struct operation *op) {
     struct slice value = next_arg(op);
     bool returns_old = has_flag(op, COMMAND_FLAG_GET);
     const struct key key = returns_old ? reply_value(op, name) : keyspace_find(op, name);
+    if (returns_old && !keyspace_reserve_result(op)) {
+        return;
+    }
     bool sets =
         !has_flag(op, key.exists ? COMMAND_FLAG_NX : COMMAND_FLAG_XX) && condition_holds(op, &key);
     if (has_flag(op, COMMAND_FLAG_COUNT)) {

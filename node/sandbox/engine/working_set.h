@@ -9,7 +9,8 @@
  * discards the script that made it and all later ones, which the node sends again.
  *
  * A batch that overlaps the commit of the previous one comes without rows, and guesses its declared
- * keys too. Its first round trip waits until the previous batch is applied. */
+ * keys too. Its first round trip waits until the previous batch is applied. A batch also comes
+ * without rows if the node had no memory to keep them. */
 #pragma once
 
 #include "node/machine/mirror.h"

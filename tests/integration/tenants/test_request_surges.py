@@ -60,6 +60,12 @@ class RequestSurgeTest(ClusterTest):
             surge.run(request, next(disk_hangs))
         self.report(surge.bystanders)
 
+    def crowd(self, setup, **options):
+        surge = self.start_surge(self.start_target(setup), max_wait_s=MAX_WAIT_S, **options)
+        for request in replayed_requests() or crowded_requests(setup):
+            surge.run(request)
+        self.report(surge.bystanders)
+
     @long
     def test_transactions_that_use_their_whole_budget(self):
         setup = Setup(n_shards=4, max_value=4 << 20, max_memory=256 << 20, limit=384 << 20)
@@ -74,14 +80,12 @@ class RequestSurgeTest(ClusterTest):
         self.assertIn("OK", results)
 
     @big
-    def test_soak_crowded(self):
-        setup = Setup(n_shards=8)
-        surge = self.start_surge(
-            self.start_target(setup), max_wait_s=MAX_WAIT_S, projects_per_shard=5
-        )
-        for request in replayed_requests() or crowded_requests(setup):
-            surge.run(request)
-        self.report(surge.bystanders)
+    def test_soak_crowded_shards(self):
+        self.crowd(Setup(n_shards=8), projects_per_shard=5)
+
+    @big
+    def test_soak_crowded_node(self):
+        self.crowd(Setup(n_shards=32), projects_per_shard=1)
 
     @big
     def test_soak_explicit(self):

@@ -87,6 +87,29 @@ SCENARIO_SEEDS(a_large_write_that_waits_for_memory_delays_no_other_project, 2) {
     }
 }
 
+SCENARIO_SEEDS(a_logged_command_with_a_large_result_waits_for_memory, 2) {
+    static char value[VALUE_BYTES + 1];
+    struct node *leader = start();
+    struct node *gateway = scenario_seed() == 1 ? leader : other_node(leader->id, 0);
+    struct conn *writer = open_project(gateway);
+    char write[96], read[96];
+    memset(value, 'x', VALUE_BYTES);
+    conn_send(writer, "ONCE OPEN");
+    const char *session = conn_next_reply(writer);
+    snprintf(write, sizeof write, "ONCE %s 1 GETDEL large", session);
+    snprintf(read, sizeof read, "ONCE %s 2 AFTER 1 GETRANGE large 0 -1", session);
+    const char *const commands[] = {"GETEX large PERSIST", "SET large new GET", write, read};
+    for (unsigned i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        conn_send_value(writer, slice_of(value), "SET large");
+        EXPECT_NEXT("OK", writer);
+        run_for_ms(1000);
+        run_in_node(leader, take_permit, leader);
+        conn_send(writer, "%s", commands[i]);
+        expect_only_the_writer_to_wait(gateway, writer);
+        EXPECT(text_starts_with(conn_next_reply(writer), "xxxxxxxx"));
+    }
+}
+
 SCENARIO(an_unused_reservation_does_not_stall_the_entries_of_another_shard) {
     struct node *leader = start(), *follower = other_node(leader->id, 0);
     struct conn *writer = open_writer(leader);
