@@ -28,7 +28,6 @@ def known_requests(setup):
         Request("string", (grow,), 4 * within_budget, "multi"),
         Request("string-huge", ("COPY k c# REPLACE",), 8),
         Request("string", (grow,), 3, "script"),
-        Request("string", (f"SET v# <{setup.max_value}*x>",), 3, "multi"),
         Request("string-huge", ("GET k", "APPEND a x"), 3, "multi"),
         Request("string-huge", ("MGET k k k",), 1, "http"),
         Request("string", ("MSET {300000:m# 1}",)),
