@@ -256,8 +256,8 @@ static bool parse_authorization(struct exchange *exchange) {
 /* --- commands --------------------------------------------------------------------------------- */
 
 /* The session times out a command that makes no progress, so the request needs no deadline while
- * its client is waiting. A client that has closed its side may still read, and gets a limited time.
- */
+ * its client is waiting. A client that has closed its side may still read. It gets a limited time,
+ * unless it has sent a long batch (see half_close.c). */
 bool api_await_reply(struct exchange *exchange, struct slice *reply) {
     enum { CLIENT_CHECK_MS = 60000 };
     const struct http_socket *socket = &exchange->connection->socket;
@@ -268,7 +268,7 @@ bool api_await_reply(struct exchange *exchange, struct slice *reply) {
         }
         bool is_canceled = clock_coarse_ms() < due_ms;
         if (exchange->link.state != TUNNEL_OPEN || is_canceled || socket->is_broken ||
-            socket->has_ended) {
+            (socket->has_ended && !http_socket_has_long_batch(socket))) {
             return false;
         }
     }

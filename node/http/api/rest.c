@@ -178,13 +178,12 @@ static bool wait_while_signed_in(const struct exchange *exchange) {
  * take an element that nobody would receive. */
 static bool await_reply(struct rest *rest, struct slice *reply) {
     struct link *link = &rest->exchange->link;
-    const struct http_socket *socket = &rest->exchange->connection->socket;
     if (!rest->commands.may_block) {
         return api_await_reply(rest->exchange, reply);
     }
     while (!link_receive(link, 0, reply)) {
-        if (link->state != TUNNEL_OPEN || socket->is_broken ||
-            http_socket_has_peer_closed(socket) || !wait_while_signed_in(rest->exchange)) {
+        if (link->state != TUNNEL_OPEN || !http_client_is_waiting(rest->exchange) ||
+            !wait_while_signed_in(rest->exchange)) {
             return false;
         }
     }

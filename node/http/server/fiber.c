@@ -213,13 +213,17 @@ bool scheduler_run(struct scheduler *scheduler) {
     return !list_empty(&scheduler->ready) || !list_empty(&scheduler->preempted);
 }
 
-void scheduler_tick(struct scheduler *scheduler) {
+void scheduler_check_deadlines(struct scheduler *scheduler) {
     uint64_t now_ms = clock_coarse_ms();
     LIST_EACH_SAFE(struct fiber, fiber, &scheduler->waiting, link) {
         if (scheduler->is_canceled || now_ms >= fiber->until_ms) {
             fiber_wake(fiber);
         }
     }
+}
+
+void scheduler_tick(struct scheduler *scheduler) {
+    scheduler_check_deadlines(scheduler);
     LIST_EACH_SAFE(struct fiber, fiber, &scheduler->spare, link) {
         if (fiber->is_stale) {
             fiber_free(fiber);

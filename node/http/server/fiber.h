@@ -18,7 +18,9 @@ struct scheduler *scheduler_new(void);
 void scheduler_free(struct scheduler *scheduler);
 /* Runs the fibers that are ready. Returns true if more work is left for the next call. */
 bool scheduler_run(struct scheduler *scheduler);
-/* Wakes fibers whose deadline has passed, and frees stacks that were unused since the last call. */
+/* Wakes the fibers whose deadline has passed. */
+void scheduler_check_deadlines(struct scheduler *scheduler);
+/* Checks the deadlines, and frees the stacks that were unused since the last call. */
 void scheduler_tick(struct scheduler *scheduler);
 /* Makes every current and future wait time out. */
 void scheduler_cancel(struct scheduler *scheduler);

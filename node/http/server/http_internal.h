@@ -166,6 +166,7 @@ struct exchange {
 
     struct http_reply reply;
     bool keeps_alive;
+    size_t early_bytes;    /* how much of the status line has been sent ahead of the response */
     bool streams;          /* the response headers have been sent */
     struct gzip *gzip;     /* NULL unless a stream is compressed */
     bool is_one_reply;     /* The body is the reply to a single command. */
@@ -185,8 +186,11 @@ struct exchange {
     struct link link;
 };
 
-/* --- loop_uv.c; the main loop calls these --- */
+/* --- loop_uv.c --- */
 
+/* The deadlines of fibers are checked once a second. This requests an earlier check. */
+void http_loop_check_deadlines_soon(struct http *http);
+/* The main loop calls the following two functions. */
 enum error_code http_loop_start(struct http *http, const struct http_options *options,
                                 struct error *error);
 /* Sends the responses that are ready, closes all connections and joins the thread. */
@@ -274,11 +278,21 @@ ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size);
 /* --- response.c; these return false if the client has gone --- */
 
 void http_reply_text(struct exchange *exchange, unsigned status, const char *text);
+/* Sends the next of the bytes with which every response starts, before its status is known. */
+void http_send_early_byte(struct exchange *exchange);
 /* Sends the status and headers of exchange->reply. http_stream() sends the body in parts. */
 void http_begin_stream(struct exchange *exchange);
 bool http_stream(struct exchange *exchange, struct slice bytes);
 /* Sends the reply, or the end of the stream. */
 bool http_finish_response(struct exchange *exchange);
+
+/* --- half_close.c --- */
+
+/* Whether a blocking command should go on waiting. No event reports a change of the result once the
+ * socket has stopped reading. */
+bool http_client_is_waiting(struct exchange *exchange);
+/* Whether a client that has closed its side will still read the response. This can suspend. */
+bool http_half_closed_client_reads(struct exchange *exchange);
 
 /* --- events.c --- */
 

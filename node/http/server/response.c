@@ -7,6 +7,8 @@ enum {
     SEND_MS = 30000        /* for the client to read one part */
 };
 
+static const char STATUS_LINE_START[] = "HTTP/1.1 ";
+
 static const char *phrase_of(unsigned status) {
     static const struct {
         unsigned status;
@@ -63,7 +65,7 @@ static void put_line(struct buffer *out, const char *start, const char *value) {
 static void write_head(const struct exchange *exchange, struct buffer *out) {
     const struct http_reply *reply = &exchange->reply;
     buffer_reserve(out, 512);
-    buffer_put_text(out, "HTTP/1.1 ");
+    buffer_put_text(out, &STATUS_LINE_START[exchange->early_bytes]);
     buffer_put_decimal(out, reply->status);
     put_line(out, " ", phrase_of(reply->status));
     put_date(exchange->http, out);
@@ -183,6 +185,12 @@ static bool send_reply(struct exchange *exchange) {
     bool is_sent = send_all(exchange, buffer_slice(&out)) && send_all(exchange, body);
     buffer_free(&out);
     return is_sent;
+}
+
+void http_send_early_byte(struct exchange *exchange) {
+    ASSERT(!exchange->streams && exchange->early_bytes < strlen(STATUS_LINE_START));
+    http_socket_write(&exchange->connection->socket,
+                      slice_make(&STATUS_LINE_START[exchange->early_bytes++], 1));
 }
 
 void http_reply_text(struct exchange *exchange, unsigned status, const char *text) {

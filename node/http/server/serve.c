@@ -136,13 +136,14 @@ static bool may_have_delivered(const struct exchange *exchange) {
     return exchange->streams && (!exchange->is_one_reply || request->is_http_1_0);
 }
 
-/* As over RESP, popped elements are not sent to a client that has closed its side. */
+/* As over RESP, popped elements are not sent to a client that seems to have left. */
 static bool send_response(struct exchange *exchange) {
     struct http_socket *socket = &exchange->connection->socket;
     if (!tunnel_awaits_delivery(exchange->link.tunnel)) {
         return http_finish_response(exchange);
     }
-    bool has_ended = http_socket_has_peer_closed(socket);
+    bool has_ended =
+        http_socket_has_peer_closed(socket) && !http_half_closed_client_reads(exchange);
     socket->is_broken |= has_ended && !exchange->streams;
     enum delivery failure =
         socket->is_broken && !may_have_delivered(exchange) ? DELIVERY_FAILED : DELIVERY_UNKNOWN;

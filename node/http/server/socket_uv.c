@@ -1,6 +1,7 @@
 #include "node/http/server/socket_uv.h"
 
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include "base/list.h"
@@ -87,6 +88,7 @@ static void receive(struct http_socket *socket, struct slice bytes) {
         socket->is_broken = socket->tls == NULL;
     }
     socket->has_first_byte = true;
+    socket->batch_bytes += bytes.size;
     if (socket->tls != NULL) {
         decrypt(socket, bytes);
     } else {
@@ -140,11 +142,29 @@ void http_socket_consume(struct http_socket *socket, size_t size) {
     }
 }
 
+/* An error or a hang-up counts as an event in any case. */
+static bool has_event(const struct http_socket *socket, short events) {
+    struct pollfd peer = {.events = events};
+    return uv_fileno((const uv_handle_t *)&socket->tcp, &peer.fd) == 0 && poll(&peer, 1, 0) > 0;
+}
+
 bool http_socket_has_peer_closed(const struct http_socket *socket) {
-    struct pollfd peer = {.events = POLLRDHUP};
-    return socket->has_ended ||
-           (!socket->is_reading && uv_fileno((const uv_handle_t *)&socket->tcp, &peer.fd) == 0 &&
-            poll(&peer, 1, 0) > 0);
+    return socket->has_ended || (!socket->is_reading && has_event(socket, POLLRDHUP));
+}
+
+bool http_socket_has_long_batch(const struct http_socket *socket) {
+    return socket->batch_bytes >= READ_AHEAD || (!socket->is_reading && !socket->has_ended);
+}
+
+bool http_socket_is_reset(const struct http_socket *socket) {
+    return has_event(socket, 0);
+}
+
+bool http_socket_is_acknowledged(const struct http_socket *socket) {
+    uv_os_fd_t fd;
+    int bytes = 0;
+    return socket->n_writes == 0 && uv_fileno((const uv_handle_t *)&socket->tcp, &fd) == 0 &&
+           ioctl(fd, TIOCOUTQ, &bytes) == 0 && bytes == 0;
 }
 
 void http_socket_shut_down(struct http_socket *socket) {

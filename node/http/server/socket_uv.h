@@ -22,6 +22,7 @@ struct http_socket {
     struct http_socket_owner *owner;
     struct tls_stream *tls;
     struct buffer input; /* plaintext that has not been consumed */
+    size_t batch_bytes;  /* received since the owner last had no request and reset this */
     unsigned n_writes;   /* that the kernel has not accepted yet */
     bool has_first_byte;
     bool is_reading;
@@ -37,6 +38,12 @@ void http_socket_read(struct http_socket *socket);
 void http_socket_consume(struct http_socket *socket, size_t size);
 /* Like `has_ended`, but it also sees an end behind input that has not been read. */
 bool http_socket_has_peer_closed(const struct http_socket *socket);
+/* Whether the client has sent, or may have sent, more at once than the socket reads ahead. */
+bool http_socket_has_long_batch(const struct http_socket *socket);
+/* Whether the connection has failed. This works while the socket is not being read. */
+bool http_socket_is_reset(const struct http_socket *socket);
+/* Whether the client's host has acknowledged all output. */
+bool http_socket_is_acknowledged(const struct http_socket *socket);
 /* Copies what the kernel does not accept at once. Wait for n_writes == 0 before writing more. */
 void http_socket_write(struct http_socket *socket, struct slice bytes);
 /* Ends the output, and discards all further input. */
