@@ -195,11 +195,16 @@ static bool receive(struct rest *rest, struct slice *reply) {
 }
 
 static bool stream_body(struct exchange *exchange) {
+    struct http_socket *socket = &exchange->connection->socket;
     http_memory_update_body(exchange);
-    if (!exchange->streams) {
+    /* Popped elements return to their list only if no part of the response has been sent. */
+    if (!exchange->streams && tunnel_awaits_delivery(exchange->link.tunnel) &&
+        !http_confirm_recipient(exchange)) {
+        socket->is_broken = true;
+    } else if (!exchange->streams) {
         http_begin_stream(exchange);
     }
-    bool is_sent = http_stream(exchange, buffer_slice(&exchange->reply.body));
+    bool is_sent = exchange->streams && http_stream(exchange, buffer_slice(&exchange->reply.body));
     buffer_free(&exchange->reply.body);
     http_memory_update_body(exchange);
     return is_sent;

@@ -1,18 +1,24 @@
 /* Decides whether the client of a blocking command is still there after it has closed its side.
  *
- * A half-close looks like a disconnection, and normally counts as one. A client that has sent a
- * long batch may rely on getting its responses, as it did from earlier releases. Such a client is
- * probed with the first bytes of the status line, which are the same in every response. A closed
- * socket answers them with a reset, and a half-closed one with an acknowledgment. */
+ * A half-close looks like a disconnection, and normally counts as one. Earlier releases did not see
+ * it behind a long batch, so the sender of such a batch may rely on getting its responses. Only
+ * that client is probed, with the first bytes of the status line, which are the same in every
+ * response. A closed socket answers them with a reset. The exception is no wider, because a proxy
+ * can accept the bytes for a client that has left. */
 #include "node/http/server/http_internal.h"
 #include "os/clock.h"
 
-/* No event reports an acknowledgment, so the request polls: often at first, and then each second.
- */
-enum { FAST_POLLING_MS = 500, ACKNOWLEDGE_MS = 30000 };
+/* A socket with unread input is reset when it closes, so a full window only delays the probe of a
+ * client that is still there. */
+enum { PROBE_WAIT_MS = 1000 };
 
 static bool is_connected(const struct http_socket *socket) {
     return !socket->is_broken && !http_socket_is_reset(socket);
+}
+
+static void send_probe(struct exchange *exchange) {
+    exchange->connection->socket.is_probed = true;
+    http_send_early_byte(exchange);
 }
 
 bool http_client_is_waiting(struct exchange *exchange) {
@@ -24,30 +30,38 @@ bool http_client_is_waiting(struct exchange *exchange) {
         return false;
     }
     if (!exchange->streams && exchange->early_bytes == 0) {
-        http_send_early_byte(exchange);
+        send_probe(exchange);
     }
     return is_connected(socket);
 }
 
-bool http_half_closed_client_reads(struct exchange *exchange) {
-    const struct http_socket *socket = &exchange->connection->socket;
-    if (exchange->streams || !http_socket_has_long_batch(socket)) {
+/* No event reports an acknowledgment or a reset, so the request polls. */
+static void await_probe(struct http_connection *connection) {
+    uint64_t until_ms = clock_coarse_ms() + PROBE_WAIT_MS;
+    while (is_connected(&connection->socket) && !http_socket_is_acknowledged(&connection->socket)) {
+        uint64_t due_ms = clock_coarse_ms() + 1;
+        http_loop_check_deadlines_often(connection->http, due_ms);
+        bool is_canceled = !http_wait_evictably(connection, due_ms) && clock_coarse_ms() < due_ms;
+        if (is_canceled || due_ms > until_ms) {
+            return;
+        }
+    }
+}
+
+bool http_confirm_recipient(struct exchange *exchange) {
+    struct http_connection *connection = exchange->connection;
+    struct http_socket *socket = &connection->socket;
+    if (!http_socket_has_peer_closed(socket)) {
+        return !socket->is_broken;
+    }
+    if (socket->is_broken || !http_socket_has_long_batch(socket)) {
         return false;
     }
-    uint64_t start_ms = clock_coarse_ms();
-    http_memory_update_body(exchange);
-    http_send_early_byte(exchange);
-    while (is_connected(socket) && !http_socket_is_acknowledged(socket)) {
-        uint64_t now_ms = clock_coarse_ms();
-        if (now_ms < start_ms + FAST_POLLING_MS) {
-            http_loop_check_deadlines_soon(exchange->http);
-        }
-        uint64_t due_ms = now_ms + 1;
-        bool is_canceled =
-            !http_wait_evictably(exchange->connection, due_ms) && clock_coarse_ms() < due_ms;
-        if (is_canceled || now_ms >= start_ms + ACKNOWLEDGE_MS) {
-            return false;
-        }
+    if (!exchange->streams) {
+        http_memory_update_body(exchange);
+        send_probe(exchange);
+        await_probe(connection);
     }
-    return is_connected(socket);
+    return is_connected(socket) && !connection->is_evicted &&
+           tunnel_charge(exchange->link.tunnel, 0);
 }

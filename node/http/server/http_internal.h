@@ -188,8 +188,8 @@ struct exchange {
 
 /* --- loop_uv.c --- */
 
-/* The deadlines of fibers are checked once a second. This requests an earlier check. */
-void http_loop_check_deadlines_soon(struct http *http);
+/* The deadlines of fibers are checked once a second. This shortens the interval for a time. */
+void http_loop_check_deadlines_often(struct http *http, uint64_t until_ms);
 /* The main loop calls the following two functions. */
 enum error_code http_loop_start(struct http *http, const struct http_options *options,
                                 struct error *error);
@@ -291,8 +291,8 @@ bool http_finish_response(struct exchange *exchange);
 /* Whether a blocking command should go on waiting. No event reports a change of the result once the
  * socket has stopped reading. */
 bool http_client_is_waiting(struct exchange *exchange);
-/* Whether a client that has closed its side will still read the response. This can suspend. */
-bool http_half_closed_client_reads(struct exchange *exchange);
+/* Whether the client is still there to receive popped elements. This can wait for a second. */
+bool http_confirm_recipient(struct exchange *exchange);
 
 /* --- events.c --- */
 

@@ -8,7 +8,7 @@
 
 enum {
     TICK_MS = 1000,
-    EARLY_CHECK_MS = 10,
+    FREQUENT_CHECK_MS = 10,
     /* This exceeds the defaults of proxies and clients, so that they close first. Otherwise a
      * request could cross the close, and the client would not know whether it ran. */
     KEEP_ALIVE_MS = 120000,
@@ -24,7 +24,8 @@ struct http_loop {
     uv_prepare_t prepare;
     uv_idle_t idle; /* keeps the loop from sleeping while fibers are ready */
     uv_timer_t tick;
-    uv_timer_t early_check;
+    uv_timer_t frequent_check;
+    uint64_t checks_until_ms;
     atomic_bool is_stopping;
     struct acceptor *acceptor;
     struct scheduler *scheduler;
@@ -86,9 +87,6 @@ static void await_request(struct http_connection *connection) {
             http_memory_update(connection);
         }
         return;
-    }
-    if (connection->parser == NULL) {
-        socket->batch_bytes = 0;
     }
     http_socket_read(socket);
     http_memory_update(connection);
@@ -216,15 +214,20 @@ static void on_tick(uv_timer_t *timer) {
     acceptor_resume(loop->acceptor);
 }
 
-static void on_early_check(uv_timer_t *timer) {
+static void on_frequent_check(uv_timer_t *timer) {
     struct http_loop *loop = timer->loop->data;
+    if (clock_coarse_ms() >= loop->checks_until_ms) {
+        uv_timer_stop(timer);
+    }
     scheduler_check_deadlines(loop->scheduler);
 }
 
-void http_loop_check_deadlines_soon(struct http *http) {
-    uv_timer_t *timer = &http->loop->early_check;
-    if (!uv_is_active((uv_handle_t *)timer)) {
-        uv_timer_start(timer, on_early_check, EARLY_CHECK_MS, 0);
+void http_loop_check_deadlines_often(struct http *http, uint64_t until_ms) {
+    struct http_loop *loop = http->loop;
+    loop->checks_until_ms = until_ms > loop->checks_until_ms ? until_ms : loop->checks_until_ms;
+    if (!uv_is_active((uv_handle_t *)&loop->frequent_check)) {
+        uv_timer_start(&loop->frequent_check, on_frequent_check, FREQUENT_CHECK_MS,
+                       FREQUENT_CHECK_MS);
     }
 }
 
@@ -263,7 +266,7 @@ static void loop_free(struct http_loop *loop) {
     uv_close((uv_handle_t *)&loop->prepare, NULL);
     uv_close((uv_handle_t *)&loop->idle, NULL);
     uv_close((uv_handle_t *)&loop->tick, NULL);
-    uv_close((uv_handle_t *)&loop->early_check, NULL);
+    uv_close((uv_handle_t *)&loop->frequent_check, NULL);
     uv_run(&loop->uv, UV_RUN_DEFAULT);
     int result = uv_loop_close(&loop->uv);
     ASSERT(result == 0);
@@ -289,7 +292,7 @@ enum error_code http_loop_start(struct http *http, const struct http_options *op
     uv_prepare_init(&loop->uv, &loop->prepare);
     uv_idle_init(&loop->uv, &loop->idle);
     uv_timer_init(&loop->uv, &loop->tick);
-    uv_timer_init(&loop->uv, &loop->early_check);
+    uv_timer_init(&loop->uv, &loop->frequent_check);
     uv_prepare_start(&loop->prepare, on_prepare);
     uv_timer_start(&loop->tick, on_tick, TICK_MS, TICK_MS);
     http->bridge = bridge_open(options->loop, options->listener, options->sessions, &loop->wakeup);

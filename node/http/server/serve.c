@@ -142,13 +142,12 @@ static bool send_response(struct exchange *exchange) {
     if (!tunnel_awaits_delivery(exchange->link.tunnel)) {
         return http_finish_response(exchange);
     }
-    bool has_ended =
-        http_socket_has_peer_closed(socket) && !http_half_closed_client_reads(exchange);
-    socket->is_broken |= has_ended && !exchange->streams;
+    bool has_left = !http_confirm_recipient(exchange);
+    socket->is_broken |= has_left && !exchange->streams;
     enum delivery failure =
         socket->is_broken && !may_have_delivered(exchange) ? DELIVERY_FAILED : DELIVERY_UNKNOWN;
     bool is_sent = http_finish_response(exchange);
-    bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_ended;
+    bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_left;
     tunnel_set_delivery(exchange->link.tunnel, is_complete ? DELIVERY_CONFIRMED : failure);
     return is_sent;
 }

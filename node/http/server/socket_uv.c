@@ -88,7 +88,6 @@ static void receive(struct http_socket *socket, struct slice bytes) {
         socket->is_broken = socket->tls == NULL;
     }
     socket->has_first_byte = true;
-    socket->batch_bytes += bytes.size;
     if (socket->tls != NULL) {
         decrypt(socket, bytes);
     } else {
@@ -116,6 +115,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
     } else if (size > 0 && !socket->is_shut_down && !socket->is_broken) {
         receive(socket, slice_make(buf->base, (size_t)size));
     }
+    socket->has_long_batch = socket->has_long_batch || socket->input.size >= READ_AHEAD;
     if (!wants_input(socket) || socket->has_ended || socket->is_broken) {
         socket->is_reading = false;
         uv_read_stop(stream);
@@ -123,11 +123,16 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
     socket->owner->on_event(socket);
 }
 
-void http_socket_read(struct http_socket *socket) {
+static void resume_reading(struct http_socket *socket) {
     if (!socket->is_reading && !socket->has_ended && !socket->is_broken) {
         socket->is_reading = true;
         socket->is_broken = uv_read_start((uv_stream_t *)&socket->tcp, on_alloc, on_read) != 0;
     }
+}
+
+void http_socket_read(struct http_socket *socket) {
+    socket->has_long_batch = false;
+    resume_reading(socket);
 }
 
 void http_socket_consume(struct http_socket *socket, size_t size) {
@@ -138,7 +143,7 @@ void http_socket_consume(struct http_socket *socket, size_t size) {
     }
     /* A request that waits must notice that its client has left, also after a long body. */
     if (wants_input(socket)) {
-        http_socket_read(socket);
+        resume_reading(socket);
     }
 }
 
@@ -152,8 +157,19 @@ bool http_socket_has_peer_closed(const struct http_socket *socket) {
     return socket->has_ended || (!socket->is_reading && has_event(socket, POLLRDHUP));
 }
 
+/* Returns the length of the kernel's queue of input (FIONREAD) or output (TIOCOUTQ). */
+static size_t queued_bytes(const struct http_socket *socket, unsigned long queue) {
+    uv_os_fd_t fd;
+    int bytes = 0;
+    if (uv_fileno((const uv_handle_t *)&socket->tcp, &fd) == 0) {
+        (void)ioctl(fd, queue, &bytes);
+    }
+    return (size_t)bytes;
+}
+
 bool http_socket_has_long_batch(const struct http_socket *socket) {
-    return socket->batch_bytes >= READ_AHEAD || (!socket->is_reading && !socket->has_ended);
+    return socket->has_long_batch || socket->is_probed ||
+           socket->input.size + queued_bytes(socket, FIONREAD) >= READ_AHEAD;
 }
 
 bool http_socket_is_reset(const struct http_socket *socket) {
@@ -161,10 +177,7 @@ bool http_socket_is_reset(const struct http_socket *socket) {
 }
 
 bool http_socket_is_acknowledged(const struct http_socket *socket) {
-    uv_os_fd_t fd;
-    int bytes = 0;
-    return socket->n_writes == 0 && uv_fileno((const uv_handle_t *)&socket->tcp, &fd) == 0 &&
-           ioctl(fd, TIOCOUTQ, &bytes) == 0 && bytes == 0;
+    return socket->n_writes == 0 && queued_bytes(socket, TIOCOUTQ) == 0;
 }
 
 void http_socket_shut_down(struct http_socket *socket) {

@@ -22,23 +22,25 @@ struct http_socket {
     struct http_socket_owner *owner;
     struct tls_stream *tls;
     struct buffer input; /* plaintext that has not been consumed */
-    size_t batch_bytes;  /* received since the owner last had no request and reset this */
     unsigned n_writes;   /* that the kernel has not accepted yet */
     bool has_first_byte;
     bool is_reading;
     bool is_input_deferred; /* a stream is open, so later requests stay in the kernel */
     bool has_ended;         /* the client sends no more, but may still read */
+    bool has_long_batch;    /* the input that is being served has filled the read-ahead buffer */
+    bool is_probed;         /* the client has half-closed after a long batch; see half_close.c */
     bool is_shut_down;
     bool is_broken;
 };
 
-/* Starts or resumes reading, which pauses whenever `input` is large. */
+/* Starts or resumes reading, because `input` lacks what the caller needs. Reading pauses whenever
+ * `input` is large. */
 void http_socket_read(struct http_socket *socket);
 /* Removes the start of `input`, and resumes reading if little remains. */
 void http_socket_consume(struct http_socket *socket, size_t size);
 /* Like `has_ended`, but it also sees an end behind input that has not been read. */
 bool http_socket_has_peer_closed(const struct http_socket *socket);
-/* Whether the client has sent, or may have sent, more at once than the socket reads ahead. */
+/* Whether the current request has arrived together with as much input as the socket reads ahead. */
 bool http_socket_has_long_batch(const struct http_socket *socket);
 /* Whether the connection has failed. This works while the socket is not being read. */
 bool http_socket_is_reset(const struct http_socket *socket);

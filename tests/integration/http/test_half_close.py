@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import os
 import socket
 
 from generator.holdings import request
@@ -9,47 +10,74 @@ from harness.case import ClusterTest, asan
 from harness.wait import wait_for
 
 LOGIN = "default", "any"
-SIZES = 17_000, 40_000, 150_000
+SIZES = 17_000, 40_000  # A batch must fit into the receive buffer of the node's socket.
+JOBS = "job", "j" * 1_200_000  # The response with the second job is streamed.
 
 
 def post(path, body):
     return request(f"POST {path}", LOGIN, len(body), body)
 
 
-def batches(key, size):
-    """Returns batches of requests, each of which contains one blocking pop of `key`."""
-    command = json.dumps(["BLPOP", key, 0]).encode()
-    pop, write = post("/", command), post("/set/k", b"v" * size)
-    shapes = {
-        "long": [post("/", command.ljust(size))],
-        "pipeline": [post("/pipeline", b'[["SET", "k", "%s"], %s]' % (b"v" * size, command))],
-        "last": [write, pop],
-    }
-    if size < 50_000:  # The end of the input must fit into the node's receive buffer.
-        shapes.update(first=[pop, write], many=[pop, *[post("/ping", b"")] * (size // 100)])
-    return shapes
+def pop(key, size=0):
+    return post("/", json.dumps(["BLPOP", key, 0]).encode().ljust(size))
 
 
-class Batch:
-    def __init__(self, test, requests):
-        self.count = len(requests)
-        self.socket = socket.create_connection(("127.0.0.1", test.node.http_port), 30)
+def batches():
+    """Yields keys, each with a batch of requests that contains one blocking pop of that key."""
+    for size in SIZES:
+        write = post("/set/k", b"v" * size)
+        pipeline = json.dumps([["SET", "k", "v" * size], ["BLPOP", f"pipeline-{size}", 0]])
+        yield f"long-{size}", [pop(f"long-{size}", size)]
+        yield f"pipeline-{size}", [post("/pipeline", pipeline.encode())]
+        yield f"last-{size}", [write, pop(f"last-{size}")]
+        yield f"first-{size}", [pop(f"first-{size}"), write]
+        yield f"many-{size}", [pop(f"many-{size}"), *[post("/ping", b"")] * (size // 100)]
+
+
+class Client:
+    def __init__(self, test, receive_buffer=0):
+        self.test = test
+        self.socket = socket.socket()
         test.addCleanup(self.socket.close)
+        if receive_buffer:
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
+        self.socket.settimeout(30)
+        self.socket.connect(("127.0.0.1", test.node.http_port))
         if test.context:
             self.socket = test.context.wrap_socket(self.socket, server_hostname="127.0.0.1")
             test.addCleanup(self.socket.close)
-        self.socket.sendall(b"".join(requests))
+
+    def half_close(self):
         socket.socket.shutdown(self.socket, socket.SHUT_WR)  # SSLSocket would stop decrypting.
 
+    def send_batch(self, requests):
+        """The node is paused, so that it receives the whole batch at once."""
+        self.test.node.pause()
+        os.waitpid(self.test.node.process.pid, os.WUNTRACED)  # A signal takes effect later.
+        self.socket.sendall(b"".join(requests))
+        self.half_close()
+        self.test.node.resume()
+        return self
+
     def read_bodies(self):
-        bodies = b""
+        """Returns the bodies of all responses up to the end of the connection."""
+        bodies = []
         with self.socket.makefile("rb") as file:
-            for _ in range(self.count):
-                status = file.readline()
-                body = file.read(int(http.client.parse_headers(file)["Content-Length"]))
-                assert status == b"HTTP/1.1 200 OK\r\n", (status, body)
-                bodies += body
+            while status := file.readline():
+                self.test.assertEqual(status, b"HTTP/1.1 200 OK\r\n")
+                length = http.client.parse_headers(file)["Content-Length"]
+                body = file.read(int(length or 0))
+                while length is None and (chunk := file.read(int(file.readline(), 16) + 2)[:-2]):
+                    body += chunk
+                bodies.append(body.decode())
         return bodies
+
+    def read_until_probed(self):
+        received = b""
+        while not (received == b"H" or received.endswith(b"}H")):
+            part = self.socket.recv(1000)
+            self.test.assertTrue(part, received)
+            received += part
 
 
 class HalfCloseTest(ClusterTest):
@@ -60,39 +88,40 @@ class HalfCloseTest(ClusterTest):
         self.node = cluster.start()[1]
         self.context = cluster.tls if uses_tls else None
 
-    def wait_for_blocked(self, count):
-        wait_for(lambda: int(self.node.info("clients")["blocked_clients"]) == count,
-                 f"{count} commands to block")
+    def wait_for_clients(self, field, count):
+        wait_for(lambda: int(self.node.info("clients")[field]) == count, f"{count} {field}")
 
     def send_all_batches(self):
-        """Returns the waiting clients by their keys."""
-        clients = {}
-        for size in SIZES:
-            for shape in batches("", size):
-                key = f"jobs-{size}-{shape}"
-                clients[key] = Batch(self, batches(key, size)[shape])
-        self.wait_for_blocked(len(clients))
-        return clients
+        """Returns the key, the client and the number of requests of each batch."""
+        sent = [(key, Client(self).send_batch(batch), len(batch)) for key, batch in batches()]
+        self.wait_for_clients("blocked_clients", len(sent))
+        return sent
+
+    def assert_no_job_returns(self, keys):
+        self.wait_for_clients("connected_clients", 1)
+        self.assertIsNone(self.node.call("BLPOP", *keys, 0.5))
 
     def check_delivery(self):
-        # With this setting, a delivery that the node doubts would return the element.
+        # With this setting, a delivery that the node doubts would return the job.
         self.node.call("CONFIG", "SET", "redeliver", "yes")
-        clients = self.send_all_batches()
-        # The node has checked all waiting clients at least once when this command times out.
-        self.assertIsNone(self.node.call("BLPOP", "nothing", 2.5))
-        for key, client in clients.items():
-            self.node.call("RPUSH", key, "job")
-            self.assertIn(b'["%s","job"]' % key.encode(), client.read_bodies())
-            self.assertEqual(client.socket.recv(1), b"")
-        self.assertIsNone(self.node.call("BLPOP", *clients, 0.5))
+        for job in JOBS:
+            sent = self.send_all_batches()
+            # The node has checked all waiting clients at least once when this command times out.
+            self.assertIsNone(self.node.call("BLPOP", "nothing", 2.5))
+            for key, client, count in sent:
+                self.node.call("RPUSH", key, job)
+                bodies = client.read_bodies()
+                self.assertEqual(len(bodies), count)
+                self.assertEqual("".join(bodies).count(f'["{key}","{job}"]'), 1)
+            self.assert_no_job_returns([key for key, *_ in sent])
 
     @asan
-    def test_half_closed_clients_get_their_elements(self):
+    def test_half_closed_clients_get_their_jobs(self):
         self.start()
         self.check_delivery()
 
     @asan
-    def test_half_closed_clients_get_their_elements_over_tls(self):
+    def test_half_closed_clients_get_their_jobs_over_tls(self):
         self.start(uses_tls=True)
         self.check_delivery()
 
@@ -100,22 +129,49 @@ class HalfCloseTest(ClusterTest):
         self.start()
         jobs = [f"job-{n}" for n in range(200)]
         self.node.call("RPUSH", "jobs", *jobs)
-        bodies = Batch(self, [post("/blpop/jobs", b"0")] * len(jobs)).read_bodies()
-        self.assertEqual(bodies.decode(), "".join(f'{{"result":["jobs","{job}"]}}' for job in jobs))
-        self.assertEqual(self.node.call("LLEN", "jobs"), 0)
+        bodies = Client(self).send_batch([pop("jobs")] * len(jobs)).read_bodies()
+        self.assertEqual(bodies, [f'{{"result":["jobs","{job}"]}}' for job in jobs])
+        self.assert_no_job_returns(["jobs"])
 
     @asan
-    def test_a_client_that_leaves_at_any_stage_loses_no_element(self):
+    def test_a_client_with_a_full_window_gets_its_job(self):
         self.start()
-        for reads_probe in (False, True):
-            clients = self.send_all_batches()
-            for key, client in clients.items():
+        self.node.call("SET", "long", "v" * 12_000)
+        batch = [post("/get/long", b""), pop("jobs", SIZES[0])]
+        for stops_node in (False, True):
+            client = Client(self, receive_buffer=2048).send_batch(batch)
+            self.wait_for_clients("blocked_clients", 1)
+            self.node.call("RPUSH", "jobs", "job")
+            self.wait_for_clients("blocked_clients", 0)
+            if stops_node:
+                self.node.stop()
+            else:
+                self.assert_no_job_returns(["jobs"])
+            self.assertEqual(client.read_bodies()[1:], ['{"result":["jobs","job"]}'])
+
+    @asan
+    def test_a_client_that_leaves_at_any_stage_loses_no_job(self):
+        self.start()
+        for job, reads_probe in ((JOBS[0], False), (JOBS[0], True), (JOBS[1], True)):
+            sent = self.send_all_batches()
+            for key, client, _ in sent:
                 # A socket that is closed without unread input sends no reset of its own accord.
-                received = b""
-                while reads_probe and not (received == b"H" or received.endswith(b"}H")):
-                    received += client.socket.recv(1000)
+                if reads_probe:
+                    client.read_until_probed()
                 client.socket.close()
-                self.node.call("RPUSH", key, "job")
-            self.wait_for_blocked(0)
-            for key in clients:
-                wait_for(lambda key=key: self.node.call("LPOP", key) == b"job", f"{key} to return")
+                self.node.call("RPUSH", key, job)
+            self.wait_for_clients("connected_clients", 1)
+            for key, *_ in sent:
+                wait_for(lambda key=key: self.node.call("LPOP", key) == job.encode(), "the job")
+            self.assert_no_job_returns([key for key, *_ in sent])
+
+    def test_a_half_close_ends_a_wait_after_a_long_batch_has_been_served(self):
+        """A proxy can report a disconnection this way, so the exception must not last."""
+        self.start()
+        client = Client(self)
+        client.socket.sendall(post("/set/k", b"v" * SIZES[1]))
+        self.assertIn(b'{"result":"OK"}', client.socket.recv(1000))
+        client.socket.sendall(pop("jobs"))
+        self.wait_for_clients("blocked_clients", 1)
+        client.half_close()
+        self.assertIn(b"HTTP/1.1 503 ", client.socket.recv(1000))
