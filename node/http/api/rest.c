@@ -197,7 +197,7 @@ static bool receive(struct rest *rest, struct slice *reply) {
 static bool stream_body(struct exchange *exchange) {
     struct http_socket *socket = &exchange->connection->socket;
     http_memory_update_body(exchange);
-    /* Popped elements return to their list only if no part of the response has been sent. */
+    /* A probe of the client uses the status line, so it must precede the headers. */
     if (!exchange->streams && tunnel_awaits_delivery(exchange->link.tunnel) &&
         !http_confirm_recipient(exchange)) {
         socket->is_broken = true;

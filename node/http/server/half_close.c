@@ -35,7 +35,8 @@ bool http_client_is_waiting(struct exchange *exchange) {
     return is_connected(socket);
 }
 
-/* No event reports an acknowledgment or a reset, so the request polls. */
+/* No event reports an acknowledgment or a reset, so the request polls. A canceled wait must not
+ * withhold the response, because a session that has ended cannot return the elements. */
 static void await_probe(struct http_connection *connection) {
     uint64_t until_ms = clock_coarse_ms() + PROBE_WAIT_MS;
     while (is_connected(&connection->socket) && !http_socket_is_acknowledged(&connection->socket)) {
@@ -62,6 +63,5 @@ bool http_confirm_recipient(struct exchange *exchange) {
         send_probe(exchange);
         await_probe(connection);
     }
-    return is_connected(socket) && !connection->is_evicted &&
-           tunnel_charge(exchange->link.tunnel, 0);
+    return is_connected(socket);
 }

@@ -286,7 +286,7 @@ bool http_stream(struct exchange *exchange, struct slice bytes);
 /* Sends the reply, or the end of the stream. */
 bool http_finish_response(struct exchange *exchange);
 
-/* --- half_close.c --- */
+/* --- half_close.c; these can send the first bytes of the response --- */
 
 /* Whether a blocking command should go on waiting. No event reports a change of the result once the
  * socket has stopped reading. */

@@ -115,7 +115,10 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
     } else if (size > 0 && !socket->is_shut_down && !socket->is_broken) {
         receive(socket, slice_make(buf->base, (size_t)size));
     }
-    socket->has_long_batch = socket->has_long_batch || socket->input.size >= READ_AHEAD;
+    if (socket->input.size >= READ_AHEAD) {
+        socket->has_long_batch = true;
+        socket->batch_rest = socket->input.size;
+    }
     if (!wants_input(socket) || socket->has_ended || socket->is_broken) {
         socket->is_reading = false;
         uv_read_stop(stream);
@@ -123,19 +126,16 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf) {
     socket->owner->on_event(socket);
 }
 
-static void resume_reading(struct http_socket *socket) {
+void http_socket_read(struct http_socket *socket) {
     if (!socket->is_reading && !socket->has_ended && !socket->is_broken) {
         socket->is_reading = true;
         socket->is_broken = uv_read_start((uv_stream_t *)&socket->tcp, on_alloc, on_read) != 0;
     }
 }
 
-void http_socket_read(struct http_socket *socket) {
-    socket->has_long_batch = false;
-    resume_reading(socket);
-}
-
 void http_socket_consume(struct http_socket *socket, size_t size) {
+    socket->has_long_batch = socket->has_long_batch && size <= socket->batch_rest;
+    socket->batch_rest = socket->has_long_batch ? socket->batch_rest - size : 0;
     if (size == socket->input.size) {
         buffer_wipe(&socket->input);
     } else if (size > 0) {
@@ -143,7 +143,7 @@ void http_socket_consume(struct http_socket *socket, size_t size) {
     }
     /* A request that waits must notice that its client has left, also after a long body. */
     if (wants_input(socket)) {
-        resume_reading(socket);
+        http_socket_read(socket);
     }
 }
 

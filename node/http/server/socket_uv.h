@@ -22,19 +22,19 @@ struct http_socket {
     struct http_socket_owner *owner;
     struct tls_stream *tls;
     struct buffer input; /* plaintext that has not been consumed */
+    size_t batch_rest;   /* how much of `input` belongs to a long batch */
     unsigned n_writes;   /* that the kernel has not accepted yet */
     bool has_first_byte;
     bool is_reading;
     bool is_input_deferred; /* a stream is open, so later requests stay in the kernel */
     bool has_ended;         /* the client sends no more, but may still read */
-    bool has_long_batch;    /* the input that is being served has filled the read-ahead buffer */
+    bool has_long_batch;    /* the input that was consumed last had filled the read-ahead buffer */
     bool is_probed;         /* the client has half-closed after a long batch; see half_close.c */
     bool is_shut_down;
     bool is_broken;
 };
 
-/* Starts or resumes reading, because `input` lacks what the caller needs. Reading pauses whenever
- * `input` is large. */
+/* Starts or resumes reading, which pauses whenever `input` is large. */
 void http_socket_read(struct http_socket *socket);
 /* Removes the start of `input`, and resumes reading if little remains. */
 void http_socket_consume(struct http_socket *socket, size_t size);

@@ -145,9 +145,9 @@ class HalfCloseTest(ClusterTest):
             self.wait_for_clients("blocked_clients", 0)
             if stops_node:
                 self.node.stop()
-            else:
-                self.assert_no_job_returns(["jobs"])
+                self.node.start()
             self.assertEqual(client.read_bodies()[1:], ['{"result":["jobs","job"]}'])
+            self.assert_no_job_returns(["jobs"])
 
     @asan
     def test_a_client_that_leaves_at_any_stage_loses_no_job(self):
@@ -168,10 +168,15 @@ class HalfCloseTest(ClusterTest):
     def test_a_half_close_ends_a_wait_after_a_long_batch_has_been_served(self):
         """A proxy can report a disconnection this way, so the exception must not last."""
         self.start()
-        client = Client(self)
-        client.socket.sendall(post("/set/k", b"v" * SIZES[1]))
-        self.assertIn(b'{"result":"OK"}', client.socket.recv(1000))
-        client.socket.sendall(pop("jobs"))
-        self.wait_for_clients("blocked_clients", 1)
-        client.half_close()
-        self.assertIn(b"HTTP/1.1 503 ", client.socket.recv(1000))
+        for is_pipelined in (False, True):
+            client = Client(self)
+            client.socket.sendall(pop("first", SIZES[0]))
+            self.wait_for_clients("blocked_clients", 1)
+            client.socket.sendall(pop("second") if is_pipelined else b"")
+            self.node.call("RPUSH", "first", "job")
+            self.assertIn(b'["first","job"]', client.socket.recv(1000))
+            client.socket.sendall(b"" if is_pipelined else pop("second"))
+            self.wait_for_clients("blocked_clients", 1)
+            client.half_close()
+            self.assertIn(b"HTTP/1.1 503 ", client.socket.recv(1000))
+            self.wait_for_clients("blocked_clients", 0)
