@@ -13,5 +13,7 @@ foreach(bug ${BUGS})
     bug_sources(${bug} mutants)
     add_executable(chaos-bug-${bug} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/main.c ${mutants})
     target_link_libraries(chaos-bug-${bug} PRIVATE sandbox node)
+    # clang-tidy analyzes a file once for each of its compile commands.
+    set_target_properties(chaos-bug-${bug} PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
   endif()
 endforeach()

@@ -21,6 +21,8 @@ foreach(bug ${BUGS})
                                                        RUNTIME_OUTPUT_DIRECTORY ${to}/node)
     set_target_properties(bug_${bug}_cli PROPERTIES OUTPUT_NAME invoke-kv
                                                     RUNTIME_OUTPUT_DIRECTORY ${to}/client/cli)
+    # clang-tidy analyzes a file once for each of its compile commands.
+    set_target_properties(bug_${bug}_server bug_${bug}_cli PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
     add_custom_target(bug_${bug} DEPENDS bug_${bug}_server bug_${bug}_cli)
   endif()
 endforeach()
