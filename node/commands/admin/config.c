@@ -336,6 +336,21 @@ static bool has_value(const struct session *session, struct slice name, struct s
     return false;
 }
 
+static bool reject_fixed_setting(struct call *call) {
+    struct buffer names = {0};
+    PROJECT_SETTINGS_EACH (setting) {
+        if ((setting->flags & SETTING_IN_CONFIG) != 0) {
+            buffer_printf(&names, "%s, ", setting->option);
+        }
+    }
+    call_error(call, ERROR_GENERIC,
+               "settings cannot be changed over a connection, except for %.*s" EVENTS
+               "; change the configuration file and restart the node",
+               (int)names.size, (const char *)names.data);
+    buffer_free(&names);
+    return false;
+}
+
 static bool parse_changes(struct call *call, struct buffer *changes) {
     bool sets_flags = false;
     unsigned flags = 0;
@@ -349,8 +364,7 @@ static bool parse_changes(struct call *call, struct buffer *changes) {
             is_valid = parse_flags(call, call->argv[i + 1], &flags);
             sets_flags = true;
         } else if (!has_value(call->session, call->argv[i], call->argv[i + 1])) {
-            is_valid = REJECT(call, "settings cannot be changed over a connection; change the "
-                                    "configuration file and restart the node");
+            is_valid = reject_fixed_setting(call);
         }
     }
     if (sets_flags) {
