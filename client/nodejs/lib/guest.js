@@ -13,14 +13,15 @@ const GREETING_MS = 30000;
 
 /**
  * @param {unknown} channel
- * @param {{ timeout?: number, values?: 'json' | 'rich', strictOrder?: boolean }} [options]
+ * @param {{ timeout?: number, values?: 'json' | 'rich', strictOrder?: boolean, ignoreExtraArguments?: boolean }} [options]
  */
 async function connectGuest(channel, options) {
-  optionsOf(options, ['timeout', 'values', 'strictOrder'], 'connectGuest()');
+  optionsOf(options, ['timeout', 'values', 'strictOrder', 'ignoreExtraArguments'], 'connectGuest()');
   const timeout = check.timeout(options?.timeout) || GREETING_MS;
   check.form(options?.values);
-  const { strictOrder = false } = options || {};
+  const { strictOrder = false, ignoreExtraArguments = false } = options || {};
   check.flag(strictOrder, 'strictOrder');
+  check.flag(ignoreExtraArguments, 'ignoreExtraArguments');
   const link = new GuestLink(channel);
   const welcome = await link.greet(timeout);
   if (strictOrder && link.keepsOrder === false) {
@@ -38,7 +39,8 @@ async function connectGuest(channel, options) {
     });
   }
   const isEventual = welcome.eventual === true;
-  const kv = new Kv(link, 0, welcome.project, 0, { values, isEventual, strictOrder, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
+  const kv = new Kv(link, 0, welcome.project, 0,
+    { values, isEventual, strictOrder, ignoreExtraArguments, leading: /** @type {any} */ (welcome.linearizable === true ? undefined : leading) });
   // Assigning further properties would make V8 store the object as a hash table, which slows down every call.
   return Object.defineProperties(kv, Object.getOwnPropertyDescriptors({ close: () => link.close(), drain: () => link.drain() }));
 }

@@ -580,6 +580,11 @@ export interface ProjectOptions {
    * fail with TIMEOUT if that takes longer than their timeout. The default is false.
    */
   strictOrder?: boolean;
+  /**
+   * Makes the methods of the `kv` drop arguments that they have no use for, instead of failing with a TypeError. It is meant for
+   * existing programs only, because clear('cache:') then deletes all keys. The default is false.
+   */
+  ignoreExtraArguments?: boolean;
 }
 
 export interface ConnectOptions {

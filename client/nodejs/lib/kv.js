@@ -23,7 +23,7 @@ const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
 const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
-const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
+const { declareMethods, INDEXED, lenientHandles, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream, singlePiece } = require('./streams.js');
 const { isUnorderedRead, probeOrder, runInStrictOrder, withUnreadSource } = require('./strict-order.js');
 const { update } = require('./update.js');
@@ -223,7 +223,8 @@ class Kv {
   #steps; // With strictOrder, the kv that runs the calls of several steps.
   #isProbing = false;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = undefined, token = '', isEventual = false, strictOrder = false } = {}) {
+  constructor(batch, project, name, timeout, options = {}) {
+    const { values = 'json', leading, token = '', isEventual = false, strictOrder = false, ignoreExtraArguments = false } = options;
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
@@ -235,6 +236,9 @@ class Kv {
     if (strictOrder) {
       this.#steps = new Kv(batch, project, name, timeout, { values, leading, token, isEventual });
       ownersOfSteps.set(this.#steps, this);
+    }
+    if (ignoreExtraArguments) {
+      lenientHandles.add(this);
     }
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);

@@ -17,6 +17,11 @@ export interface MemoryKvOptions {
    */
   strictOrder?: boolean;
   /**
+   * Makes the methods of the `kv` drop arguments that they have no use for, instead of failing with a TypeError. It is meant for
+   * existing programs only, because clear('cache:') then deletes all keys. The default is false.
+   */
+  ignoreExtraArguments?: boolean;
+  /**
    * Keeps the data in this file between runs, in the format of `invoke-kv export --format lines`. A write resolves when it
    * is saved. A missing file is created, and createMemoryKv() throws for a damaged one. Only one `kv` may write to a file.
    */

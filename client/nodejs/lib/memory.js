@@ -12,11 +12,12 @@ const { INDEXED, returns, withSignature } = require('./signatures.js');
 
 /**
  * `now` gives the milliseconds of Unix time; without it Date does, which fake timers move.
- * @param {{name?: string, quota?: number, now?: () => number, values?: 'json' | 'rich', file?: string | URL, strictOrder?: boolean}} [options]
+ * @param {{name?: string, quota?: number, now?: () => number, values?: 'json' | 'rich', file?: string | URL, strictOrder?: boolean,
+ *   ignoreExtraArguments?: boolean}} [options]
  */
 function createMemoryKv(options) {
-  const { name = 'default', quota, now = () => Date.now(), values, file, strictOrder = false } =
-    optionsOf(options, ['name', 'quota', 'now', 'values', 'file', 'strictOrder'], 'createMemoryKv()') ?? {};
+  const { name = 'default', quota, now = () => Date.now(), values, file, strictOrder = false, ignoreExtraArguments = false } =
+    optionsOf(options, ['name', 'quota', 'now', 'values', 'file', 'strictOrder', 'ignoreExtraArguments'], 'createMemoryKv()') ?? {};
   if (typeof now !== 'function') {
     throw new TypeError(`now must be a function, not ${check.describe(now)}`);
   }
@@ -25,13 +26,14 @@ function createMemoryKv(options) {
   }
   const form = check.form(values);
   check.flag(strictOrder, 'strictOrder');
+  check.flag(ignoreExtraArguments, 'ignoreExtraArguments');
   if (file !== undefined && (typeof file === 'string' ? file === '' : file?.protocol !== 'file:')) {
     throw new TypeError(`file must be a path that is not empty or a file: URL, not ${check.describe(file)}`);
   }
   let moved = 0;
   const storage = file === undefined ? undefined : new MemoryFile(file, () => moved);
   const link = new MemoryLink(String(name), quota, () => Math.floor(now()) + moved, storage);
-  const kv = new Kv(link, 0, String(name), 0, { values: form, strictOrder });
+  const kv = new Kv(link, 0, String(name), 0, { values: form, strictOrder, ignoreExtraArguments });
   /** @param {number} ms */
   const advance = (ms) => {
     if (check.integer(ms, 'the time to advance') < 0) {

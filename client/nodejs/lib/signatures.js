@@ -57,20 +57,40 @@ const isElementAndIndex = (args) => Number.isSafeInteger(args[1]) && args[1] >= 
   (args.length === 2 || (args.length === 3 && Number.isSafeInteger(args[2]) && args[2] > args[1]));
 
 /**
+ * The handles with the option ignoreExtraArguments.
+ * @type {WeakSet<object>}
+ */
+const lenientHandles = new WeakSet();
+
+/**
+ * Drops what release 7a ignored: the arguments after the last parameter, and a primitive or an array in place of the options.
+ * @param {any[]} args
+ * @param {string[]} names of the parameters
+ */
+function withoutExtraArguments(args, names) {
+  const last = args[names.length - 1];
+  const hasWrongOptions = names.at(-1) === 'options?' && (typeof last !== 'object' || Array.isArray(last));
+  return args.slice(0, names.length - Number(hasWrongOptions));
+}
+
+/**
  * Returns a function that reduces the arguments of a call to those that its caller meant, or throws a TypeError.
  * @param {string} name
  * @param {Signature} signature
- * @returns {(args: unknown[]) => any[]}
+ * @returns {(args: unknown[], handle?: any) => any[]}
  */
 function argumentFilter(name, { parameters, allowsIndex = false }) {
   const names = parameters === '' ? [] : parameters.split(', ');
   const required = Math.max(1, names.filter((parameter) => !parameter.endsWith('?')).length);
-  return (given) => {
+  return (given, handle) => {
     let args = given;
     if (args.length >= required + 2 && endsWithIteration(args)) {
       args = args.slice(0, -2);
     } else if (allowsIndex && isElementAndIndex(args)) {
       args = args.slice(0, 1);
+    }
+    if (args.length >= names.length && lenientHandles.has(handle)) {
+      return withoutExtraArguments(args, names);
     }
     for (let i = names.length; i < args.length; i++) {
       if (args[i] !== undefined && args[i] !== null) {
@@ -96,7 +116,7 @@ function withSignature(name, signature, run, linkOf) {
   /** @type {(this: unknown, ...args: unknown[]) => unknown} */
   const checked = function (...given) {
     try {
-      const args = filter(given);
+      const args = filter(given, this);
       // A call that waits for a lock or a job has no write to lose, and may be meant to outlast its caller.
       const isTracked = signature.isAsync && !(signature.canWait && args[last]?.wait > 0);
       // linkOf() throws if `this` is wrong. After the call, that would leave the call's promise unhandled.
@@ -127,4 +147,4 @@ function declareMethods({ prototype }, signatures, linkOf) {
   }
 }
 
-module.exports = { argumentFilter, declareMethods, INDEXED, resolves, returns, WAITING, withSignature };
+module.exports = { argumentFilter, declareMethods, INDEXED, lenientHandles, resolves, returns, WAITING, withSignature };

@@ -11,7 +11,7 @@ const { declareMethods, INDEXED, resolves, returns } = require('./signatures.js'
 const { UpdateOrder } = require('./update-order.js');
 
 const LEVELS = ['linearizable', 'session', 'eventual'];
-const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create', 'strictOrder'];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create', 'strictOrder', 'ignoreExtraArguments'];
 const COMMAND = [...CALL, 'node'];
 
 const SLOW_DNS_PINGS = 6; // 30 s with the default timeout
@@ -58,8 +58,8 @@ const defineStore = (Emitter) => class Store extends Emitter {
   }
 
   project(name, options) {
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false, strictOrder = false } =
-      optionsOf(options, PROJECT, 'project()') ?? {};
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false, strictOrder = false,
+      ignoreExtraArguments = false } = optionsOf(options, PROJECT, 'project()') ?? {};
     check.projectName(name);
     if (check.flag(create, 'create') && token) {
       throw new TypeError("the create option uses the store's credential and cannot be combined with a token");
@@ -73,7 +73,9 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
     const form = check.form(values);
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, check.flag(strictOrder, 'strictOrder')]);
+    check.flag(strictOrder, 'strictOrder');
+    check.flag(ignoreExtraArguments, 'ignoreExtraArguments');
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, strictOrder, ignoreExtraArguments]);
     if (strictOrder && this.#batch.keepsOrder === false) {
       throw new KvError('UNSUPPORTED', 'strictOrder cannot be combined with exactlyOnce: false');
     }
@@ -86,7 +88,8 @@ const defineStore = (Emitter) => class Store extends Emitter {
     }
     const isLeading = consistency === 'linearizable';
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0, strictOrder: false });
-    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '', isEventual: consistency === 'eventual', strictOrder });
+    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs,
+      { values: form, leading, token: token ?? '', isEventual: consistency === 'eventual', strictOrder, ignoreExtraArguments });
     const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));

@@ -41,6 +41,46 @@ for (const [transport, store] of Object.entries(stores)) {
   });
 }
 
+/** @type {Record<string, (options: any, context: any) => any>} */
+const handles = {
+  addon: (options) => stores.addon.project(projectName(), options),
+  fetch: (options) => stores.fetch.project(projectName(), options),
+  memory: (options) => require('invoke-kv/memory').createMemoryKv(options),
+  async guest(options, context) {
+    const { port1, port2 } = new MessageChannel();
+    context.after(() => port1.close());
+    require('invoke-kv/host').serveKv(stores.addon.project(projectName()), port1);
+    return require('invoke-kv/guest').connectGuest(port2, options);
+  },
+};
+
+for (const [transport, handleWith] of Object.entries(handles)) {
+  test(`ignoreExtraArguments keeps the callbacks of release 7a working (${transport})`, async (context) => {
+    const kv = await handleWith({ ignoreExtraArguments: true }, context);
+    await Promise.all(Array.from([{ a: 1 }, { b: 2 }, { c: 3 }], kv.setMany)); // like pMap(), it passes the index
+    assert.deepEqual([await kv.getMany(['a', 'b', 'c']), await kv.ttl('c')], [[1, 2, 3], Infinity]);
+    assert.deepEqual([await kv.get('a', 'text'), await kv.has('a', ['b'], 'surplus')], [1, true]);
+    assert.deepEqual(await Promise.all(['a', 'b'].map(kv.incr)), [2, 3]);
+
+    await kv.set('d', 4, 3600000, 'surplus');
+    assert.ok(await kv.ttl('d') <= 3600000);
+    assert.equal(await kv.set('d', 5, null, { ifMissing: true }, 'surplus'), false);
+    await assert.rejects(kv.get('d', { noSuchOption: 1 }), TypeError);
+
+    await kv.incr('a').then(kv.clear);
+    assert.equal(await kv.count(), 0);
+    await assert.rejects(async () => handleWith({ ignoreExtraArguments: 'yes' }, context), TypeError);
+  });
+}
+
+test('ignoreExtraArguments does not affect the other handles of a project', async () => {
+  const name = projectName();
+  const lenient = stores.addon.project(name, { ignoreExtraArguments: true });
+  await lenient.set('a', 1);
+  await assert.rejects(stores.addon.project(name).clear('cache:'), TypeError);
+  assert.equal(await lenient.get('a'), 1);
+});
+
 test('no exported function ignores an argument', async (context) => {
   const { port1 } = new MessageChannel();
   context.after(() => port1.close());
