@@ -65,12 +65,13 @@ const lenientHandles = new WeakSet();
 /**
  * Drops what release 7a ignored: the arguments after the last parameter, and a primitive or an array in place of the options.
  * @param {any[]} args
- * @param {string[]} names of the parameters
+ * @param {number} count of the parameters
+ * @param {boolean} dropsWrongOptions
  */
-function withoutExtraArguments(args, names) {
-  const last = args[names.length - 1];
-  const hasWrongOptions = names.at(-1) === 'options?' && (typeof last !== 'object' || Array.isArray(last));
-  return args.slice(0, names.length - Number(hasWrongOptions));
+function withoutExtraArguments(args, count, dropsWrongOptions) {
+  const last = args[count - 1];
+  const hasWrongOptions = dropsWrongOptions && (typeof last !== 'object' || Array.isArray(last));
+  return args.slice(0, count - Number(hasWrongOptions));
 }
 
 /**
@@ -79,9 +80,11 @@ function withoutExtraArguments(args, names) {
  * @param {Signature} signature
  * @returns {(args: unknown[], handle?: any) => any[]}
  */
-function argumentFilter(name, { parameters, allowsIndex = false }) {
+function argumentFilter(name, { parameters, allowsIndex = false, canWait = false }) {
   const names = parameters === '' ? [] : parameters.split(', ');
   const required = Math.max(1, names.filter((parameter) => !parameter.endsWith('?')).length);
+  // Calls with a ttl or a wait always refused wrong options, which could be meant as a condition or a duration.
+  const dropsWrongOptions = names.at(-1) === 'options?' && !canWait && !names.some((parameter) => parameter.startsWith('ttl'));
   return (given, handle) => {
     let args = given;
     if (args.length >= required + 2 && endsWithIteration(args)) {
@@ -90,7 +93,7 @@ function argumentFilter(name, { parameters, allowsIndex = false }) {
       args = args.slice(0, 1);
     }
     if (args.length >= names.length && lenientHandles.has(handle)) {
-      return withoutExtraArguments(args, names);
+      return withoutExtraArguments(args, names.length, dropsWrongOptions);
     }
     for (let i = names.length; i < args.length; i++) {
       if (args[i] !== undefined && args[i] !== null) {

@@ -73,6 +73,30 @@ for (const [transport, handleWith] of Object.entries(handles)) {
   });
 }
 
+test('ignoreExtraArguments never drops what could be a condition or a duration', async () => {
+  const kv = stores.addon.project(projectName(), { ignoreExtraArguments: true });
+  await kv.set('a', 1);
+  const { version } = await kv.getVersioned('a');
+  const calls = {
+    set: ['a', 2, null],
+    setText: ['a', '2', null],
+    setBytes: ['a', Buffer.from('2'), null],
+    setStream: ['a', [Buffer.from('2')], null],
+    update: ['a', () => 2, null],
+    getOrSet: ['b', () => 2, null],
+    incr: ['a', 1, null],
+    cas: ['a', version, 2, null],
+    expire: ['a', 60000],
+    lock: ['lock'],
+  };
+  for (const [method, args] of Object.entries(calls)) {
+    for (const options of ['NX', 60000, true, ['NX']]) {
+      await assert.rejects(kv[method](...args, options), TypeError, `${method} with ${JSON.stringify(options)}`);
+    }
+  }
+  assert.deepEqual([await kv.get('a'), await kv.ttl('a'), await kv.count()], [1, Infinity, 1]);
+});
+
 test('ignoreExtraArguments does not affect the other handles of a project', async () => {
   const name = projectName();
   const lenient = stores.addon.project(name, { ignoreExtraArguments: true });
