@@ -62,7 +62,7 @@ for (const [transport, handleWith] of Object.entries(handles)) {
     assert.deepEqual([await kv.get('a', 'text'), await kv.has('a', ['b'], 'surplus')], [1, true]);
     assert.deepEqual(await Promise.all(['a', 'b'].map(kv.incr)), [2, 3]);
 
-    await kv.set('d', 4, 3600000, 'surplus');
+    await kv.set('d', 4, 3600000, undefined, 'surplus');
     assert.ok(await kv.ttl('d') <= 3600000);
     assert.equal(await kv.set('d', 5, null, { ifMissing: true }, 'surplus'), false);
     await assert.rejects(kv.get('d', { noSuchOption: 1 }), TypeError);
