@@ -11,6 +11,7 @@ static struct held {
     struct list_node jobs;
     uint64_t starts; /* the node's start count, to detect jobs of an earlier process */
     bool is_held;
+    bool is_releasing; /* The node's event loop has yet to run release(). */
     job_filter_fn selects;
     unsigned failing_job_kinds;
     bool feigns_long_job;
@@ -72,8 +73,10 @@ bool hold_flush(struct node *node, bool is_held) {
     return job != NULL;
 }
 
+/* A job must not overtake those that await their release, which a paused process can delay. */
 static bool is_held(const struct held *held, const struct job *job) {
-    return held->is_held || (held->selects != NULL && held->selects(job));
+    return held->is_held || (held->is_releasing && !list_empty(&held->jobs)) ||
+           (held->selects != NULL && held->selects(job));
 }
 
 void delay_compactions_after_splits(uint64_t ns) {
@@ -144,6 +147,7 @@ static void release(void *data) {
     struct node *node = data;
     struct held *held = held_of(node);
     struct list_node jobs;
+    held->is_releasing = false;
     list_init(&jobs);
     list_splice_tail(&jobs, &held->jobs);
     while (!list_empty(&jobs)) {
@@ -153,14 +157,19 @@ static void release(void *data) {
     }
 }
 
+static void schedule_release(struct node *node) {
+    held_of(node)->is_releasing = true;
+    uv_loop_signal(node->process, release, node);
+}
+
 void hold_jobs(struct node *node, bool held) {
     held_of(node)->is_held = held;
-    uv_loop_signal(node->process, release, node);
+    schedule_release(node);
 }
 
 void hold_selected_jobs(struct node *node, job_filter_fn selects) {
     held_of(node)->selects = selects;
-    uv_loop_signal(node->process, release, node);
+    schedule_release(node);
 }
 
 static bool applies_entries(const struct job *job) {
