@@ -224,9 +224,7 @@ const struct slot_map *machine_slots(const struct machine *machine);
  * frees `slots`. */
 enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
                                    struct error *error);
-/* These detect a SPLIT batch and decode its list of splits, which ends with the new one. The caller
- * frees the list. */
-bool machine_entry_is_split(struct slice payload);
+/* Decodes the list of splits in a SPLIT batch, which ends with the new one. The caller frees it. */
 bool machine_read_split(struct slice payload, struct slot_map *splits);
 /* Copies the metadata of the parent's SSTables for its child. Thread-safe; lsm_metadata_free(). */
 struct lsm_metadata *machine_copy_metadata(struct machine *parent);

@@ -223,7 +223,7 @@ static void submit_apply(struct shard *shard, struct job *job) {
 /* A SPLIT entry needs a job of its own. */
 static bool is_split(const struct log_entry *entry) {
     return entry->kind == LOG_ENTRY_COMMAND &&
-           machine_entry_is_split(payload_slice(entry->payload));
+           command_batch_is_split(payload_slice(entry->payload));
 }
 
 /* Returns how many of these entries belong to the next job. */

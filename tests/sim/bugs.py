@@ -163,10 +163,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "? 1 : 0),\n"),
     "local-clock-expiry": (
         "a replica expires keys by its own clock", "node/machine/exec/apply.c",
-        "    advance_clock(&context, batch.time_ms);\n",
+        "    advance_clock(&context, entry->payload, batch.time_ms);\n",
         "    struct timespec now;\n    clock_gettime(CLOCK_REALTIME, &now);\n"
         "    batch.time_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;\n"
-        "    advance_clock(&context, batch.time_ms);\n"),
+        "    advance_clock(&context, entry->payload, batch.time_ms);\n"),
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
         "node/router/router_deferred.c",
@@ -975,6 +975,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "expiry removes a receipt that was replaced meanwhile",
         "unit/receipts", "node/machine/exec/receipts.c",
         "expiry_is_due(rows.head.expires_at_ms, op->context->catalog->state.clock_ms)", "true"),
+    "child-purges-before-split": (
+        "a child purges sessions before it knows its projects, and applies a retry twice",
+        "unit/machine_split", "node/machine/exec/apply.c",
+        "!command_batch_is_split(entry) || state->level < MACHINE_LEVEL_8",
+        "entry.size > 0 || state->level < MACHINE_LEVEL_8"),
     "discard-in-any-shard": (
         "--discard ignores the shard number", "unit/bad_entry", "node/machine/codec/bad_entry.c",
         " && item->shard == discard.shard", ""),

@@ -274,6 +274,11 @@ struct payload *command_batch_of_one(uint64_t default_quota, struct gateway_requ
                                      struct slice command, struct payload *holder);
 /* Returns the next of batch->count commands without checking it. */
 struct slice command_batch_next_bytes(struct command_batch *batch);
+/* A SPLIT command is alone in its batch. */
+static inline bool command_batch_is_split(struct slice batch) {
+    const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
+    return batch.size > at && batch.data[at] == COMMAND_SPLIT;
+}
 /* Sets the time, which is known only at proposal. The batch must not be shared yet. */
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 /* Sets the memory budget in the same way, rounded up to the unit. */

@@ -78,11 +78,19 @@ static inline void end_request(struct operation_context *context, const struct c
 
 /* ---- writes ---- */
 
-static void advance_clock(struct operation_context *context, uint64_t time_ms) {
+/* From level 8 on, the purge of sessions depends on which projects the shard owns and on whether it
+ * has split. A child knows neither until it has applied SPLIT, so that entry purges no session. */
+static bool purges_sessions(const struct machine_state *state, struct slice entry) {
+    return !command_batch_is_split(entry) || state->level < MACHINE_LEVEL_8;
+}
+
+static void advance_clock(struct operation_context *context, struct slice entry, uint64_t time_ms) {
     uint64_t clock_ms = context->catalog->state.clock_ms;
     context->now_ms = time_ms > clock_ms ? time_ms : clock_ms;
     credits_renew(&context->executor->credits, clock_ms, context->now_ms);
-    uint64_t session_left_ms = once_purge(context->executor, context->now_ms);
+    uint64_t session_left_ms = purges_sessions(&context->catalog->state, entry)
+                                   ? once_purge(context->executor, context->now_ms)
+                                   : 0;
     context->code =
         expiry_advance(context->keyspace, context->now_ms, session_left_ms, context->error);
 }
@@ -269,7 +277,7 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     executor->keyspace->version = entry->index;
     executor->keyspace->n_lookups = 0;
     executor->keyspace->earlier_bytes = lsm_memory(executor->keyspace->lsm).changed_bytes;
-    advance_clock(&context, batch.time_ms);
+    advance_clock(&context, entry->payload, batch.time_ms);
     uint32_t operation = 0;
     while (batch.count > 0 && context.code == ERROR_NONE) {
         struct prefetch next;

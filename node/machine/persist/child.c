@@ -22,16 +22,11 @@
 static const char unfinished_suffix[] = ".incoming-split";
 static const char pending_suffix[] = ".born";
 
-bool machine_entry_is_split(struct slice payload) {
-    const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
-    return payload.size > at && payload.data[at] == COMMAND_SPLIT;
-}
-
 bool machine_read_split(struct slice payload, struct slot_map *splits) {
     struct command_batch batch;
     struct gateway_request_id request_id;
     struct command command;
-    if (!machine_entry_is_split(payload) ||
+    if (!command_batch_is_split(payload) ||
         command_batch_decode(payload, &batch, NULL) != ERROR_NONE ||
         command_batch_next(&batch, &request_id, &command, NULL) != ERROR_NONE) {
         return false;

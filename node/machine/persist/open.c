@@ -54,7 +54,7 @@ static enum error_code apply_pending_split(struct machine *machine, struct error
     statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_CLEAR, NULL, 0);
     statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_DROP, NULL, 0);
     code = entry.index == machine->catalog.state.applied_index + 1 &&
-                   machine_entry_is_split(entry.payload)
+                   command_batch_is_split(entry.payload)
                ? machine_apply(machine, &entry, 1, NULL, NULL, error)
                : error_set(error, ERROR_CORRUPT,
                            "%s is corrupt: the record of the split that created it is missing; "

@@ -1,6 +1,7 @@
 /* The entry SPLIT, as parent and child apply it. The parent is the last of four founders. */
 #include <fcntl.h>
 
+#include "node/machine/codec/once_stamp.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/once/once_table.h"
 #include "node/machine/persist/flush.h"
@@ -62,18 +63,27 @@ static int teardown_both(void **state) {
     return teardown(state);
 }
 
-/* The next entry of the parent; it is in f.batch. */
-static struct machine_entry split_entry(void) {
+/* Begins an entry with the planned split. Each earlier child has taken one slot from the parent. */
+static void begin_with_list(enum command_kind kind) {
     struct slot_map map = {.n_bootstrap_shards = FOUNDED};
     struct buffer list = {0};
-    uint16_t slot = (uint16_t)project_slot(slice_of(goes));
-    assert_true(slot_map_record_split(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
+    for (unsigned shard = CHILD; shard <= child.options.shard; shard++) {
+        bool is_earlier = shard < child.options.shard;
+        uint16_t slot = (uint16_t)(is_earlier ? SLOT_COUNT - shard : project_slot(slice_of(goes)));
+        assert_true(slot_map_record_split(
+            &map, shard, (struct split){PARENT, slot, slot, is_earlier, is_earlier ? 1 : 0}));
+    }
     slot_map_encode(&map, &list);
     const struct slice arg = buffer_slice(&list);
     begin();
-    batch_add(&f.batch, &(struct command){.kind = COMMAND_SPLIT}, &arg, 1);
+    batch_add(&f.batch, &(struct command){.kind = kind}, &arg, 1);
     buffer_free(&list);
     slot_map_free(&map);
+}
+
+/* The next entry of the parent; it is in f.batch. */
+static struct machine_entry split_entry(void) {
+    begin_with_list(COMMAND_SPLIT);
     return (struct machine_entry){.index = machine_state(f.machine).applied_index + 1,
                                   .term = 7,
                                   .kind = MACHINE_COMMANDS,
@@ -401,6 +411,58 @@ TEST_WITH(every_history_of_a_shared_session_survives_a_split, setup_parent, tear
     for (unsigned history = 0; history < HISTORIES; history++) {
         check_history(history);
     }
+    fixture_recount(&f);
+    fixture_recount(&child);
+}
+
+/* Returns whether an increment with this session ID and sequence number was executed. */
+static bool executes_incr(struct fixture *shard, const char *project, struct slice id,
+                          uint64_t sequence) {
+    batch_begin(&shard->batch, now_ms, FIXTURE_QUOTA);
+    add_incr_by(project, &shard->batch, 0, sequence, 0, "n");
+    const struct slice placeholder = id_of(0);
+    uint8_t *at = memmem(shard->batch.data, shard->batch.size, placeholder.data, placeholder.size);
+    assert_non_null(at);
+    memcpy(at, id.data, id.size);
+    fixture_apply(shard);
+    return shard->results[0].kind == RESULT_INTEGER && !shard->results[0].is_replay;
+}
+
+/* The sessions differ in whether their ID has a stamp, and whether two projects have used them.
+ * Deleting the payer makes them expire before their stamps do. */
+TEST_WITH(sessions_that_expire_at_a_split_apply_no_write_twice, setup_parent, teardown_both) {
+    enum { STAMPED = 1, SHARED = 2, KINDS = 4 };
+    uint8_t ids[KINDS][COMMAND_SESSION_SIZE];
+    child.options.shard = CHILD + 1;
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        memcpy(ids[kind], id_of(kind).data, sizeof ids[kind]);
+        if ((kind & STAMPED) != 0) {
+            once_stamp_put(ids[kind], (struct once_stamp){now_ms + LIMIT_ONCE_TTL_MAX_MS,
+                                                          LIMIT_ONCE_TTL_MAX_MS});
+        } else {
+            open_long_session(goes, kind);
+        }
+    }
+    begin_with_list(COMMAND_NOTE_SPLIT);
+    fixture_apply(&f);
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        const struct slice id = slice_make(ids[kind], sizeof ids[kind]);
+        assert_true(executes_incr(&f, goes, id, 1));
+        assert_true((kind & SHARED) == 0 || executes_incr(&f, stays, id, 2));
+    }
+    begin();
+    batch_plain(&f.batch, COMMAND_PROJECT_DELETE, goes);
+    fixture_apply(&f);
+
+    now_ms += 60000;
+    split();
+    unsigned applied_twice = 0;
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        const struct slice id = slice_make(ids[kind], sizeof ids[kind]);
+        applied_twice |= (unsigned)executes_incr(&child, goes, id, 1) << kind;
+        assert_true((kind & SHARED) == 0 || !executes_incr(&f, stays, id, 2));
+    }
+    assert_int_equal(applied_twice, 0);
     fixture_recount(&f);
     fixture_recount(&child);
 }
