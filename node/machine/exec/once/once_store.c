@@ -251,15 +251,18 @@ void once_close_sessions(struct executor *executor) {
     once_update_digest(executor);
 }
 
-/* The tombstones have no payer, so they take nothing from the shares of new sessions. */
+/* The tombstones have no payer, so they take nothing from the shares of new sessions. They last as
+ * long as their stamps, because expire() extends a session only in a shard that has split. */
 void once_copy_tombstones(struct executor *executor, const struct executor *from) {
     struct once *once = &executor->once;
     for (size_t i = 0; i < from->once.count && once->count < LIMIT_ONCE_SESSIONS_LEVEL_1; i++) {
         const struct once_session *session = from->once.heap[i];
         struct slice id = slice_make(session->id, sizeof session->id);
         if (needs_tombstone(from, session) && once_find(once, id) == NULL) {
-            once_mark_dirty(once,
-                            once_add(once, id, session->ttl_ms, session->expires_at_ms, INT64_MAX));
+            uint64_t until_ms =
+                once_unexpired_stamp(from, session->id, from->catalog->state.clock_ms).until_ms;
+            until_ms = until_ms > session->expires_at_ms ? until_ms : session->expires_at_ms;
+            once_mark_dirty(once, once_add(once, id, session->ttl_ms, until_ms, INT64_MAX));
         }
     }
     once_update_digest(executor);

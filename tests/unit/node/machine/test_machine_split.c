@@ -467,6 +467,28 @@ TEST_WITH(sessions_that_expire_at_a_split_apply_no_write_twice, setup_parent, te
     fixture_recount(&child);
 }
 
+TEST_WITH(a_resharded_copy_keeps_a_released_session_closed, setup_parent, teardown_both) {
+    uint8_t bytes[COMMAND_SESSION_SIZE] = {0};
+    const struct slice id = slice_make(bytes, sizeof bytes);
+    struct fixture copy;
+    split();
+    uint64_t until_ms = now_ms + LIMIT_ONCE_TTL_MAX_MS;
+    once_stamp_put(bytes, (struct once_stamp){until_ms, LIMIT_ONCE_TTL_MAX_MS});
+    assert_true(executes_incr(&f, stays, id, 1));
+    begin();
+    batch_plain(&f.batch, COMMAND_PROJECT_DELETE, stays);
+    fixture_apply(&f);
+
+    fixture_make(&copy);
+    assert_int_equal(machine_copy_projects(copy.machine, f.machine, 0, 1, NULL), ERROR_NONE);
+    for (uint64_t late_ms = 0; late_ms < 2; late_ms++) {
+        batch_begin(&copy.batch, until_ms - 1 + late_ms, FIXTURE_QUOTA);
+        fixture_apply(&copy);
+        assert_int_equal(machine_state(copy.machine).sessions, 1 - late_ms);
+    }
+    fixture_destroy(&copy);
+}
+
 TEST_WITH(a_split_keeps_results_from_before_level_8, setup_parent, teardown_both) {
     fixture_destroy(&f);
     setup(state);
