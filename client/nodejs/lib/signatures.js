@@ -83,7 +83,7 @@ function withoutExtraArguments(args, count, dropsWrongOptions) {
 function argumentFilter(name, { parameters, allowsIndex = false, canWait = false }) {
   const names = parameters === '' ? [] : parameters.split(', ');
   const required = Math.max(1, names.filter((parameter) => !parameter.endsWith('?')).length);
-  // Calls with a ttl or a wait always refused wrong options, which could be meant as a condition or a duration.
+  // In a call with a ttl or a wait, wrong options could be meant as a condition or a duration.
   const dropsWrongOptions = names.at(-1) === 'options?' && !canWait && !names.some((parameter) => parameter.startsWith('ttl'));
   return (given, handle) => {
     let args = given;

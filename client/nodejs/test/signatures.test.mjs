@@ -73,7 +73,7 @@ for (const [transport, handleWith] of Object.entries(handles)) {
   });
 }
 
-test('ignoreExtraArguments never drops what could be a condition or a duration', async () => {
+test('ignoreExtraArguments keeps refusing wrong options of methods with a ttl or a wait', async () => {
   const kv = stores.addon.project(projectName(), { ignoreExtraArguments: true });
   await kv.set('a', 1);
   const { version } = await kv.getVersioned('a');
