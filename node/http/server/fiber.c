@@ -59,6 +59,7 @@ struct scheduler {
     struct list_node spare;
     bool is_canceled;
     uint64_t slice_end_ms;
+    uint64_t frequent_checks_until_ms; /* 0 once a check has seen this time pass */
     struct context context;
 };
 
@@ -176,6 +177,13 @@ bool fiber_wait(uint64_t until_ms) {
     return true;
 }
 
+void fiber_request_frequent_checks(uint64_t until_ms) {
+    struct scheduler *scheduler = fiber_current()->scheduler;
+    if (until_ms > scheduler->frequent_checks_until_ms) {
+        scheduler->frequent_checks_until_ms = until_ms;
+    }
+}
+
 void fiber_yield_if_due(void) {
     if (current != NULL && clock_coarse_ms() >= current->scheduler->slice_end_ms) {
         suspend(current, &current->scheduler->preempted);
@@ -220,6 +228,13 @@ void scheduler_check_deadlines(struct scheduler *scheduler) {
             fiber_wake(fiber);
         }
     }
+    if (now_ms >= scheduler->frequent_checks_until_ms) {
+        scheduler->frequent_checks_until_ms = 0;
+    }
+}
+
+bool scheduler_needs_frequent_checks(const struct scheduler *scheduler) {
+    return scheduler->frequent_checks_until_ms != 0;
 }
 
 void scheduler_tick(struct scheduler *scheduler) {

@@ -20,6 +20,8 @@ void scheduler_free(struct scheduler *scheduler);
 bool scheduler_run(struct scheduler *scheduler);
 /* Wakes the fibers whose deadline has passed. */
 void scheduler_check_deadlines(struct scheduler *scheduler);
+/* Whether a fiber needs its deadline to be checked before the next tick. */
+bool scheduler_needs_frequent_checks(const struct scheduler *scheduler);
 /* Checks the deadlines, and frees the stacks that were unused since the last call. */
 void scheduler_tick(struct scheduler *scheduler);
 /* Makes every current and future wait time out. */
@@ -33,6 +35,8 @@ void fiber_wake(struct fiber *fiber);
 /* Returns false at once if the deadline has passed. Otherwise it suspends the fiber and returns
  * true, possibly for an unrelated event, so call it in a loop that tests the condition. */
 bool fiber_wait(uint64_t until_ms);
+/* Deadlines are normally checked once per tick. This shortens the interval until `until_ms`. */
+void fiber_request_frequent_checks(uint64_t until_ms);
 /* Lets the loop run if this fiber has used up its time slice. Has no effect outside a fiber. */
 void fiber_yield_if_due(void);
 

@@ -41,7 +41,7 @@ static void await_probe(struct http_connection *connection) {
     uint64_t until_ms = clock_coarse_ms() + PROBE_WAIT_MS;
     while (is_connected(&connection->socket) && !http_socket_is_acknowledged(&connection->socket)) {
         uint64_t due_ms = clock_coarse_ms() + 1;
-        http_loop_check_deadlines_often(connection->http, due_ms);
+        fiber_request_frequent_checks(due_ms);
         bool is_canceled = !http_wait_evictably(connection, due_ms) && clock_coarse_ms() < due_ms;
         if (is_canceled || due_ms > until_ms) {
             return;

@@ -186,11 +186,8 @@ struct exchange {
     struct link link;
 };
 
-/* --- loop_uv.c --- */
+/* --- loop_uv.c; the main loop calls these --- */
 
-/* The deadlines of fibers are checked once a second. This shortens the interval for a time. */
-void http_loop_check_deadlines_often(struct http *http, uint64_t until_ms);
-/* The main loop calls the following two functions. */
 enum error_code http_loop_start(struct http *http, const struct http_options *options,
                                 struct error *error);
 /* Sends the responses that are ready, closes all connections and joins the thread. */

@@ -25,7 +25,6 @@ struct http_loop {
     uv_idle_t idle; /* keeps the loop from sleeping while fibers are ready */
     uv_timer_t tick;
     uv_timer_t frequent_check;
-    uint64_t checks_until_ms;
     atomic_bool is_stopping;
     struct acceptor *acceptor;
     struct scheduler *scheduler;
@@ -189,12 +188,25 @@ static void on_idle(uv_idle_t *idle) {
     (void)idle;
 }
 
+static void on_frequent_check(uv_timer_t *timer) {
+    struct http_loop *loop = timer->loop->data;
+    scheduler_check_deadlines(loop->scheduler);
+    if (!scheduler_needs_frequent_checks(loop->scheduler)) {
+        uv_timer_stop(timer);
+    }
+}
+
 static void on_prepare(uv_prepare_t *prepare) {
     struct http_loop *loop = prepare->loop->data;
     if (scheduler_run(loop->scheduler)) {
         uv_idle_start(&loop->idle, on_idle);
     } else {
         uv_idle_stop(&loop->idle);
+    }
+    if (scheduler_needs_frequent_checks(loop->scheduler) &&
+        !uv_is_active((uv_handle_t *)&loop->frequent_check)) {
+        uv_timer_start(&loop->frequent_check, on_frequent_check, FREQUENT_CHECK_MS,
+                       FREQUENT_CHECK_MS);
     }
     bridge_flush(loop->http->bridge);
 }
@@ -212,23 +224,6 @@ static void on_tick(uv_timer_t *timer) {
     scheduler_tick(loop->scheduler);
     close_expired(loop, clock_coarse_ms());
     acceptor_resume(loop->acceptor);
-}
-
-static void on_frequent_check(uv_timer_t *timer) {
-    struct http_loop *loop = timer->loop->data;
-    if (clock_coarse_ms() >= loop->checks_until_ms) {
-        uv_timer_stop(timer);
-    }
-    scheduler_check_deadlines(loop->scheduler);
-}
-
-void http_loop_check_deadlines_often(struct http *http, uint64_t until_ms) {
-    struct http_loop *loop = http->loop;
-    loop->checks_until_ms = until_ms > loop->checks_until_ms ? until_ms : loop->checks_until_ms;
-    if (!uv_is_active((uv_handle_t *)&loop->frequent_check)) {
-        uv_timer_start(&loop->frequent_check, on_frequent_check, FREQUENT_CHECK_MS,
-                       FREQUENT_CHECK_MS);
-    }
 }
 
 static void on_wakeup(uv_async_t *wakeup) {
