@@ -76,7 +76,8 @@ for (const [transport, handleWith] of Object.entries(handles)) {
 test('ignoreExtraArguments keeps refusing wrong options of methods with a ttl or a wait', async () => {
   const kv = stores.addon.project(projectName(), { ignoreExtraArguments: true });
   await kv.set('a', 1);
-  const { version } = await kv.getVersioned('a');
+  const version = (await kv.getVersioned('a'))?.version;
+  assert.ok(version);
   const calls = {
     set: ['a', 2, null],
     setText: ['a', '2', null],
@@ -101,6 +102,7 @@ test('ignoreExtraArguments does not affect the other handles of a project', asyn
   const name = projectName();
   const lenient = stores.addon.project(name, { ignoreExtraArguments: true });
   await lenient.set('a', 1);
+  // @ts-expect-error clear() takes no prefix
   await assert.rejects(stores.addon.project(name).clear('cache:'), TypeError);
   assert.equal(await lenient.get('a'), 1);
 });
