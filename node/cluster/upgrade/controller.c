@@ -17,9 +17,15 @@ bool upgrade_waits_for(const struct cluster_view *view, uint64_t id) {
            view->now_ms < node->heard_ms + READ_REPLICA_WAIT_MS;
 }
 
-static bool all_support(const struct cluster_view *view, unsigned shard, unsigned level) {
+/* A fenced member never applies another entry, so it cannot delay a level that is already in use.
+ * It does delay a new level, because its replacement may run the older release. */
+static bool all_support(const struct cluster_view *view, unsigned shard, unsigned level,
+                        bool is_in_use) {
     VIEW_EACH_MEMBER(member, view, shard) {
-        if (upgrade_waits_for(view, member->id) && view_supported_level(view, member->id) < level) {
+        uint64_t id = member->id;
+        bool is_gone = view_member(view, 0, id)->is_fenced && !view_node(view, id)->is_connected;
+        if (upgrade_waits_for(view, id) && !(is_in_use && is_gone) &&
+            view_supported_level(view, id) < level) {
             return false;
         }
     }
@@ -29,7 +35,7 @@ static bool all_support(const struct cluster_view *view, unsigned shard, unsigne
 int64_t upgrade_remaining_ms(const struct cluster_view *view, const struct upgrade_timer *own) {
     const struct upgrade_timer *newest = own;
     uint64_t least_ms = UPGRADE_FOREVER;
-    if (view->level >= newest_level(view) || !all_support(view, 0, newest_level(view))) {
+    if (view->level >= newest_level(view) || !all_support(view, 0, newest_level(view), false)) {
         return -1;
     }
     VIEW_EACH_MEMBER(member, view, 0) {
@@ -60,16 +66,25 @@ static bool is_superseded(const struct cluster_view *view, unsigned level) {
     return level < newest;
 }
 
+/* The shards follow the root, unless a recovery has left the root behind another shard. */
+static unsigned level_to_follow(const struct cluster_view *view, unsigned shard) {
+    unsigned level = view->shards[0].state->level;
+    for (unsigned i = 1; i < view->n_shards && shard == 0; i++) {
+        level = view->shards[i].state->level > level ? view->shards[i].state->level : level;
+    }
+    return level;
+}
+
 unsigned upgrade_target(const struct cluster_view *view, const struct upgrade_timer *own,
                         bool is_bootstrapping, unsigned shard) {
     unsigned next = view->shards[shard].state->level + 1;
     for (; next <= newest_level(view) && view->shards[shard].is_ready; next++) {
+        bool is_in_use = next <= level_to_follow(view, shard);
         /* Once a new cluster has the newest level, it must be able to split with a node down. */
-        bool is_due = shard != 0 ? view->shards[0].state->level >= next
-                                 : upgrade_remaining_ms(view, own) == 0 &&
-                                       (!is_bootstrapping || view_voters_are_identified(view, 0));
-        if (!all_support(view, shard, next) || !all_support(view, 0, next) ||
-            !(is_due || is_superseded(view, next))) {
+        bool is_due = shard == 0 && upgrade_remaining_ms(view, own) == 0 &&
+                      (!is_bootstrapping || view_voters_are_identified(view, 0));
+        if (!all_support(view, shard, next, is_in_use) || !all_support(view, 0, next, is_in_use) ||
+            !(is_in_use || is_due || is_superseded(view, next))) {
             break;
         }
     }

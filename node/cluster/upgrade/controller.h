@@ -2,7 +2,8 @@
  *
  * A level is raised only when all members support it, and it never falls. The newest level also
  * waits for an operator's request or for the upgrade timers of all members: the root's leader
- * decides, and the other shards follow the root. `own` is this node's timer. */
+ * decides, and the other shards follow the root. A shard that a recovery has left behind catches up
+ * without the fenced members. `own` is this node's timer. */
 #pragma once
 
 #include "node/cluster/view/view.h"

@@ -196,7 +196,8 @@ static bool has_cluster_mode_to_keep(const struct upgrade *upgrade, const struct
 static bool members_support(const struct cluster_view *view, unsigned shard, unsigned level) {
     VIEW_EACH_MEMBER(member, view, shard) {
         const struct view_node *node = view_node(view, member->id);
-        if (node->is_connected ? node->handshake.level < level : !node->is_reader) {
+        bool may_be_absent = node->is_reader || view_member(view, 0, member->id)->is_fenced;
+        if (node->is_connected ? node->handshake.level < level : !may_be_absent) {
             return false;
         }
     }

@@ -1,6 +1,7 @@
 #include "tests/sim/faults/quorum_loss.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -384,6 +385,23 @@ static void crash_survivor(void) {
     cover("crashes during recoveries");
 }
 
+/* Shards that differ in their feature levels refuse commands that the cluster has served before. */
+static bool levels_agree(void) {
+    unsigned lowest = UINT_MAX, highest = 0;
+    EACH_NODE(id) {
+        const struct shards *shards =
+            !is_lost(id) && is_running(id) ? cluster_node(id)->server->shards : NULL;
+        for (unsigned k = 0; shards != NULL && k < shards_count(shards); k++) {
+            const struct shard *shard = shards_get(shards, k);
+            if (shard_is_ready(shard)) {
+                lowest = shard->state.level < lowest ? shard->state.level : lowest;
+                highest = shard->state.level > highest ? shard->state.level : highest;
+            }
+        }
+    }
+    return lowest >= highest;
+}
+
 void loss_recover(unsigned crashes) {
     for (unsigned attempt = 0;; attempt++) {
         unsigned node = some_survivor();
@@ -391,6 +409,7 @@ void loss_recover(unsigned crashes) {
         const char *plan = loss_plan(node);
         if (strstr(plan, "[quorum_intact]") != NULL ||
             strstr(plan, "[recovery_needs_backup") != NULL) {
+            UNTIL(levels_agree());
             return;
         }
         EXPECT(attempt < crashes + 4);

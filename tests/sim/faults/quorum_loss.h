@@ -33,7 +33,8 @@ const char *loss_plan(unsigned node);
 const char *loss_confirm(unsigned node, const char *plan);
 /* Returns the reply to CLUSTER RECOVER STATUS once the recovery has ended. */
 const char *loss_outcome(unsigned node);
-/* Recovers until every shard has a quorum. A survivor crashes in the first `crashes` attempts. */
+/* Recovers until every shard has a quorum and the same feature level. A survivor crashes in the
+ * first `crashes` attempts. */
 void loss_recover(unsigned crashes);
 /* Starts all lost nodes at once with their old disks, and waits until they have exited. */
 void loss_restart_lost_nodes(void);

@@ -115,6 +115,35 @@ SCENARIO(quorum_loss_recovery_finds_the_level_in_the_log) {
     EXPECT_ANSWER("value", 1, "GET key");
 }
 
+/* Upgrades the nodes of a cluster with two shards, and leaves the upgrade unfinalized. */
+static void start_before_finalization(void) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .upgrades = true});
+    run_for_ms(3000);
+    upgrades_heal();
+    for (unsigned id = 1; id <= 3; id++) {
+        node_stop(cluster_node(id));
+        UNTIL(cluster_node(id)->state == NODE_DOWN);
+        node_start(cluster_node(id));
+        settle_cluster();
+    }
+    loss_use_checks();
+    lead_from(2, 0);
+    lead_from(2, 1);
+    EXPECT(locator_level(cluster_node(1)->server->locator) == MACHINE_LEVEL_MAX - 1);
+}
+
+/* The survivor knows of the finalization only through an unapplied entry of one of the shards. */
+SCENARIO_SEEDS(quorum_loss_recovery_gives_every_shard_the_enabled_level, 2) {
+    start_before_finalization();
+    loss_stall(NODE_1, 1U << scenario_seed() % 2);
+    UNTIL((upgrades_watch(), locator_level(cluster_node(2)->server->locator) == MACHINE_LEVEL_MAX));
+    run_for_ms(200);
+    loss_kill(NODES_2_3);
+    loss_restart_stalled();
+    loss_recover(0);
+    EXPECT(locator_level(cluster_node(1)->server->locator) == MACHINE_LEVEL_MAX);
+}
+
 static bool loses_entries_for_node_1(unsigned from, unsigned to,
                                      const struct peer_message *message) {
     (void)from;

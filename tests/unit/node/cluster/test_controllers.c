@@ -382,3 +382,21 @@ TEST(an_upgrade_waits_for_every_member) {
         CHECK(upgrade_target(&view, &own, false, 1) == LEVEL - 1);
     }
 }
+
+TEST(a_fenced_member_delays_only_a_level_that_no_shard_has) {
+    EACH_COMBINATION {
+        struct upgrade_timer own = {.ordered = LEVEL};
+        for (unsigned i = 0; i < NODES; i++) {
+            members[0][i].is_fenced = is(members[0][i].id, LOST | WIPED);
+        }
+        view.level = states[0].level = states[1].level = LEVEL - 1;
+        CHECK((upgrade_target(&view, &own, false, 0) == LEVEL) == (count(2, 5, DEAD | LOST) == 0));
+        own.ordered = 0;
+        for (unsigned behind = 0; behind < SHARDS; behind++) {
+            states[behind].level = LEVEL - 1;
+            states[1 - behind].level = LEVEL;
+            CHECK((upgrade_target(&view, &own, false, behind) == LEVEL) ==
+                  (count(2, 5, DEAD) == 0));
+        }
+    }
+}
