@@ -480,7 +480,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "level-waits-for-fenced": (
         "a recovered shard stays at an older feature level until the lost nodes are replaced",
         "scenario/quorum_loss_recovery_gives_every_shard", "node/cluster/upgrade/controller.c",
-        "!(is_in_use && is_gone) &&", "!(is_in_use && is_gone && level == 0) &&"),
+        "!(is_final && is_gone) &&", "!(is_final && is_gone && level == 0) &&"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
         "scenario/link_breaks", "node/router/outcomes/router_settle.c",

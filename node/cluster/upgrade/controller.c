@@ -17,14 +17,14 @@ bool upgrade_waits_for(const struct cluster_view *view, uint64_t id) {
            view->now_ms < node->heard_ms + READ_REPLICA_WAIT_MS;
 }
 
-/* A fenced member never applies another entry, so it cannot delay a level that is already in use.
- * It does delay a new level, because its replacement may run the older release. */
+/* A fenced member never applies another entry, so it cannot delay a level that is already final.
+ * It does delay a finalization, because its replacement may run the older release. */
 static bool all_support(const struct cluster_view *view, unsigned shard, unsigned level,
-                        bool is_in_use) {
+                        bool is_final) {
     VIEW_EACH_MEMBER(member, view, shard) {
         uint64_t id = member->id;
         bool is_gone = view_member(view, 0, id)->is_fenced && !view_node(view, id)->is_connected;
-        if (upgrade_waits_for(view, id) && !(is_in_use && is_gone) &&
+        if (upgrade_waits_for(view, id) && !(is_final && is_gone) &&
             view_supported_level(view, id) < level) {
             return false;
         }
@@ -66,7 +66,8 @@ static bool is_superseded(const struct cluster_view *view, unsigned level) {
     return level < newest;
 }
 
-/* The shards follow the root, unless a recovery has left the root behind another shard. */
+/* The shards follow the root. After a recovery or a restore the root can be behind, and then it
+ * follows the other local replicas. */
 static unsigned level_to_follow(const struct cluster_view *view, unsigned shard) {
     unsigned level = view->shards[0].state->level;
     for (unsigned i = 1; i < view->n_shards && shard == 0; i++) {
@@ -79,12 +80,12 @@ unsigned upgrade_target(const struct cluster_view *view, const struct upgrade_ti
                         bool is_bootstrapping, unsigned shard) {
     unsigned next = view->shards[shard].state->level + 1;
     for (; next <= newest_level(view) && view->shards[shard].is_ready; next++) {
-        bool is_in_use = next <= level_to_follow(view, shard);
+        bool is_final = next <= level_to_follow(view, shard) || is_superseded(view, next);
         /* Once a new cluster has the newest level, it must be able to split with a node down. */
         bool is_due = shard == 0 && upgrade_remaining_ms(view, own) == 0 &&
                       (!is_bootstrapping || view_voters_are_identified(view, 0));
-        if (!all_support(view, shard, next, is_in_use) || !all_support(view, 0, next, is_in_use) ||
-            !(is_in_use || is_due || is_superseded(view, next))) {
+        if (!all_support(view, shard, next, is_final) || !all_support(view, 0, next, is_final) ||
+            !(is_final || is_due)) {
             break;
         }
     }

@@ -192,7 +192,8 @@ static bool has_cluster_mode_to_keep(const struct upgrade *upgrade, const struct
            (shard->state.applied_index >= RESTORE_BASE_MIN || !upgrade_is_automatic(upgrade));
 }
 
-/* A member that lacks the level could not apply the shard's log any further. */
+/* A member that lacks the level could not apply the shard's log any further. Only read replicas
+ * and fenced members may be absent. */
 static bool members_support(const struct cluster_view *view, unsigned shard, unsigned level) {
     VIEW_EACH_MEMBER(member, view, shard) {
         const struct view_node *node = view_node(view, member->id);

@@ -101,7 +101,7 @@ enum error_code machine_recover(struct machine *machine, const struct recovery_p
         return code;
     }
     splits_catch_up(&machine->keyspace, &point->slots);
-    /* A backup may predate the level, which cannot be raised in the log while members are down. */
+    /* The copy may predate the level, and a member that is down would delay it in the log. */
     while (machine->catalog.state.level < MACHINE_LEVEL_4 ||
            machine->catalog.state.level < point->level) {
         catalog_set_level(&machine->catalog, machine->catalog.state.level + 1);

@@ -393,6 +393,9 @@ static bool levels_agree(void) {
             !is_lost(id) && is_running(id) ? cluster_node(id)->server->shards : NULL;
         for (unsigned k = 0; shards != NULL && k < shards_count(shards); k++) {
             const struct shard *shard = shards_get(shards, k);
+            if (!shard_is_ready(shard) && group_role(shard->group) == GROUP_LEADER) {
+                return false;
+            }
             if (shard_is_ready(shard)) {
                 lowest = shard->state.level < lowest ? shard->state.level : lowest;
                 highest = shard->state.level > highest ? shard->state.level : highest;

@@ -383,7 +383,7 @@ TEST(an_upgrade_waits_for_every_member) {
     }
 }
 
-TEST(a_fenced_member_delays_only_a_level_that_no_shard_has) {
+TEST(a_fenced_member_delays_only_a_finalization) {
     EACH_COMBINATION {
         struct upgrade_timer own = {.ordered = LEVEL};
         for (unsigned i = 0; i < NODES; i++) {
@@ -398,5 +398,10 @@ TEST(a_fenced_member_delays_only_a_level_that_no_shard_has) {
             CHECK((upgrade_target(&view, &own, false, behind) == LEVEL) ==
                   (count(2, 5, DEAD) == 0));
         }
+        states[0].level = states[1].level = 1;
+        CHECK(upgrade_target(&view, &own, false, 1) == (count(2, 5, DEAD) == 0 ? LEVEL - 1 : 1));
+        states[0].level = LEVEL;
+        view.nodes[1].handshake.level = LEVEL - 1; /* This counts even for a replacement. */
+        CHECK(upgrade_target(&view, &own, false, 1) < LEVEL || is(2, LOST));
     }
 }
