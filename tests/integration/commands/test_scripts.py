@@ -12,7 +12,7 @@ from harness.case import ClusterTest, asan, big, quick, sanitizer
 from harness.cluster import Options
 from harness.redis_server import Redis
 from harness.resp import ConnectionLost, ReplyError, encode
-from harness.sandboxes import limit_script_time, sandboxes, times_waited
+from harness.sandboxes import limit_script_time, sandboxes, suspend, times_waited
 from harness.wait import wait_for
 
 LIMITER = (
@@ -525,7 +525,7 @@ class ScriptTest(ClusterTest):
         with node.client() as client:
             self.assertEqual(client.call("EVAL", "return 1", 0), 1)
             sandbox = sandboxes(node)[0]
-            os.kill(sandbox, signal.SIGSTOP)
+            suspend(sandbox)
             client.send("EVAL", "for i = 1, 1e8 do end return redis.call('set', 'k', 1)", 0)
             wait_for(lambda: node.call("SCRIPT", "KILL"), "a script to kill")
 
@@ -545,7 +545,7 @@ class ScriptTest(ClusterTest):
         limit_script_time(cluster)
         with cluster[1].client() as client:
             self.assertEqual(client.call("EVAL", "return 1", 0), 1)
-            os.kill(sandboxes(cluster[1])[0], signal.SIGSTOP)
+            suspend(sandboxes(cluster[1])[0])
             self.assertIn("nothing was written", answer(client, "EVAL", "return 2", 0))
             self.assertEqual(client.call("EVAL", "return 3", 0), 3)
 

@@ -1,5 +1,10 @@
 """Inspects the processes in which a node runs scripts."""
 
+import os
+import signal
+
+from harness.wait import wait_for
+
 
 def children(pid):
     with open(f"/proc/{pid}/task/{pid}/children") as file:
@@ -9,6 +14,17 @@ def children(pid):
 def sandboxes(node):
     """Returns the process IDs of the children of the node's fork server."""
     return [pid for server in children(node.process.pid) for pid in children(server)]
+
+
+def suspend(pid):
+    """Returns once the process has stopped. Until then, the kernel would deliver a later signal
+    with a lower number first."""
+    def is_stopped():
+        with open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(")")[2].split()[0] == "T"
+
+    os.kill(pid, signal.SIGSTOP)
+    wait_for(is_stopped, "the process to stop", pause_s=0.001)
 
 
 def times_waited(pid):
