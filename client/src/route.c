@@ -198,12 +198,13 @@ static enum purpose purpose_of(const struct request *request) {
 
 /* Returns true if a write should be held back because its shard has long been without a leader. A
  * node would queue the write, and its outcome would be unknown at the deadline. This is unnecessary
- * during a short election, and for reads, which are safe to retry. */
+ * during a short election, and for reads, which are safe to retry. A rejected token cannot refresh
+ * the topology, so its writes would never learn of a new leader. */
 static bool waits_for_leader(struct request *request) {
     const ikv_client *client = request->client;
     unsigned shard;
-    if (!request->is_write || !node_any_is_ready(client) ||
-        !project_shard(request->project, &shard)) {
+    if (!request->is_write || request->project->identity->state == IDENTITY_REJECTED ||
+        !node_any_is_ready(client) || !project_shard(request->project, &shard)) {
         return false;
     }
     uint64_t since_ms = client->leaderless_since_ms[shard];

@@ -561,6 +561,31 @@ TEST(a_slow_project_does_not_delay_shared_requests) {
     }
 }
 
+/* The client last saw a shard without a leader, and then the nodes rejected its only token. */
+static void run_rejection_without_leader(void) {
+    const struct handle *handle = open_valid_handle(1);
+    model.leader = 0;
+    calls_start_write(handle, IDLE_MS);
+    run_until_complete();
+    model.outage_error = "-WRONGPASS revoked";
+    run_for(IDLE_MS);
+    model.outage_error = NULL;
+    model.leader = 1;
+    run_for(IDLE_MS);
+    model.is_calm = true;
+    calls_start_write(handle, RECOVERY_MS / 2);
+    run_until_complete();
+}
+
+TEST(an_outdated_topology_does_not_hold_writes_forever) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + 8; seed++) {
+        draw_large_model(seed, seed % 2 == 0);
+        model.login = LOGIN_TOKENS;
+        run_round(run_rejection_without_leader);
+    }
+}
+
 /* Returns how many bytes of later uploads may overtake an upload. The client starts others only
  * while the upload waits for credit, and then only fills the buffers, behind which the upload
  * continues. A node withholds less than a quarter of the window, so each wait lets the rest
