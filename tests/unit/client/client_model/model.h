@@ -81,7 +81,7 @@ struct stream {
     unsigned context_id;
     char logins[PROJECTS_MAX + 1];
     unsigned n_logins;
-    const struct model_call *latest[PROJECTS][3]; /* see check_order() */
+    const struct model_call *latest[PROJECTS][4]; /* see check_order() */
     bool is_resumed;
     bool redirects;
     bool has_selected;

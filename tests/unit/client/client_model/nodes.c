@@ -125,6 +125,16 @@ static void check_context(const struct stream *stream, const struct model_call *
     }
 }
 
+/* A read-only transaction waits with the writes for an idle connection to be probed, unless it is
+ * an eventual read. Other reads do not wait, so it is a kind of its own. */
+static unsigned kind_of(const struct model_call *call) {
+    bool is_eventual = call->context.level == IKV_EVENTUAL && !call->needs_leader;
+    if (!call->writes && !is_eventual && slice_has_prefix(buffer_slice(&call->request), "MULTI ")) {
+        return 3;
+    }
+    return call->writes + call->is_idempotent;
+}
+
 /* Without faults, calls of the same context and kind first arrive in the order in which they
  * started. */
 static void check_order(struct stream *stream, struct model_call *call) {
@@ -132,8 +142,7 @@ static void check_order(struct stream *stream, struct model_call *call) {
     if (call->arrivals++ > 0 || !model.is_settled || context->project == 0) {
         return;
     }
-    const struct model_call **latest =
-        &stream->latest[context->project % PROJECTS][call->writes + call->is_idempotent];
+    const struct model_call **latest = &stream->latest[context->project % PROJECTS][kind_of(call)];
     const struct context *other = *latest != NULL ? &(*latest)->context : NULL;
     if (other != NULL && other->project == context->project && other->token == context->token &&
         other->database == context->database && other->level == context->level) {
