@@ -196,15 +196,23 @@ static enum purpose purpose_of(const struct request *request) {
     return is_bulk ? PURPOSE_BULK : PURPOSE_WRITE;
 }
 
+/* Topology queries use no rejected token. If the client has no other login, only a request can show
+ * that the token is valid again. */
+static bool must_test_token(const struct request *request) {
+    const ikv_client *client = request->client;
+    const struct identity *identity = request->project->identity;
+    return identity->token != NULL && identity->state == IDENTITY_REJECTED &&
+           client->options.secret == NULL && client->topology_project == NULL;
+}
+
 /* Returns true if a write should be held back because its shard has long been without a leader. A
  * node would queue the write, and its outcome would be unknown at the deadline. This is unnecessary
- * during a short election, and for reads, which are safe to retry. A rejected token cannot refresh
- * the topology, so its writes would never learn of a new leader. */
+ * during a short election, and for reads, which are safe to retry. */
 static bool waits_for_leader(struct request *request) {
     const ikv_client *client = request->client;
     unsigned shard;
-    if (!request->is_write || request->project->identity->state == IDENTITY_REJECTED ||
-        !node_any_is_ready(client) || !project_shard(request->project, &shard)) {
+    if (!request->is_write || must_test_token(request) || !node_any_is_ready(client) ||
+        !project_shard(request->project, &shard)) {
         return false;
     }
     uint64_t since_ms = client->leaderless_since_ms[shard];
