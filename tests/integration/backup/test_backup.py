@@ -14,8 +14,9 @@ from unittest import mock
 from harness.case import gate_asan, quick, sanitizer
 from harness.cli import CommandLineTest, invoke_kv, program
 from harness.cluster import Options, free_port, run_server
+from harness.disk import DiskFaults
 from harness.load import Load
-from harness.wait import wait_for
+from harness.wait import TimedOut, wait_for
 
 
 def flip(path, offset):
@@ -289,6 +290,32 @@ class RecoverTest(Tools):
             self.check(node)
         survivor.kill()
         wait_for(lambda: lost.call("GET", "alone") == b"1", "the replaced nodes to go on")
+
+    def test_a_survivor_that_has_caught_up_has_every_write(self):
+        """A replica applies the entries that the others have committed even if its own disk is behind.
+        The recovery tests rely on wait_caught_up() to wait for that disk too."""
+        cluster = self.start_cluster(shards=1)
+        survivor = cluster.others(cluster.leader_of())[0]
+        faults = DiskFaults(cluster.directory)
+        survivor.stop()
+        survivor.start(faults.environment())
+        self.fill(cluster)
+        cluster.wait_caught_up()
+        faults.hang()
+        for value in ("written but not synced", "not written"):
+            survivor.call("SET", "last", value)
+        with self.assertRaises(TimedOut):
+            cluster.wait_caught_up(timeout_s=1)
+        faults.resume()
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            node.kill()
+        status, out, err = self.server("recover", "--config", survivor.config_path, "--i-accept-data-loss")
+        self.assertEqual(status, 0, out + err)
+        survivor.start()
+        wait_for(survivor.led_shards, "the survivor to lead")
+        self.check(survivor)
+        self.assertEqual(survivor.call("GET", "last"), b"not written")
 
 
 class VerifyTest(Tools):

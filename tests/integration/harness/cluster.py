@@ -191,6 +191,10 @@ class Node(Server):
         with self.client() as client:
             return info_of(client, *section)
 
+    def has_synced_log(self) -> bool:
+        """Releases before 31ed8035 do not report the queue of their log in INFO."""
+        return self.info("figures").get("log_queued_bytes", "0") == "0"
+
     def led_shards(self):
         return [number for number, shard in self.shards().items() if shard["role"] == "leader"]
 
@@ -450,12 +454,14 @@ class Cluster:
         wait_for(is_newest, "the newest feature level", 30 * Options.slowdown())
 
     def wait_caught_up(self, timeout_s=60):
-        """Until every running node has applied what its shards' leaders have committed."""
+        """Waits until every running node has applied and synced what its shards' leaders have committed."""
         wait_for(self._is_caught_up, "all nodes to catch up", timeout_s * Options.slowdown(), 0.1)
 
     def _is_caught_up(self):
         views = [node.shards() for node in self.running()]
-        return why_behind(views, self._count_shards(views)) is None
+        # A replica can apply a committed entry before its own log has it, and would lose it in a kill.
+        is_applied = why_behind(views, self._count_shards(views)) is None
+        return is_applied and all(node.has_synced_log() for node in self.running())
 
     def _count_shards(self, views):
         """With those that came from splits."""
