@@ -582,7 +582,7 @@ export interface ProjectOptions {
   strictOrder?: boolean;
   /**
    * Makes the methods of the `kv` drop arguments that they have no use for, instead of failing with a TypeError. It is meant for
-   * existing programs only, because clear('cache:') then deletes all keys. The default is false.
+   * existing programs only, because clear('cache:') then deletes all keys, and incr() ignores its ttl. The default is false.
    */
   ignoreExtraArguments?: boolean;
 }

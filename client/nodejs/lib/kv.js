@@ -192,7 +192,11 @@ class Kv {
       atomic: returns(''),
       lock: resolves('name, options?', WAITING),
       queue: returns('name', INDEXED),
-      incr: resolves('key, by?, ttl?, options?'),
+      incr: resolves('key, by?, ttl?, options?', {
+        // Release 7a had no ttl, and took any array to mean that `by` is the index from keys.map(kv.incr).
+        legacyArguments: ([key, by, options]) =>
+          (Array.isArray(options) ? [key] : [key, by, typeof options === 'object' ? options : undefined]),
+      }),
       getVersioned: resolves('key, options?', INDEXED),
       cas: resolves('key, version, value, ttl?, options?'),
       casDelete: resolves('key, version, options?'),

@@ -14,6 +14,8 @@ const { describeType } = require('./check.js');
  * @property {boolean} [allowsIndex] whether a number after the first argument is the index that Array.from() and its
  *   like pass to a callback. This is not set where a caller could mean a ttl, a limit or a delay.
  * @property {boolean} [canWait] whether the last parameter has the option `wait`, with which the call waits for others
+ * @property {(args: unknown[]) => unknown[]} [legacyArguments] selects the arguments that release 7a used, for a method
+ *   that has gained a parameter since. It applies only with the option ignoreExtraArguments.
  */
 
 /** @typedef {(call: Promise<any>) => Promise<any>} TrackCall registers a call for drain(), and returns its outcome */
@@ -80,7 +82,7 @@ function withoutExtraArguments(args, count, dropsWrongOptions) {
  * @param {Signature} signature
  * @returns {(args: unknown[], handle?: any) => any[]}
  */
-function argumentFilter(name, { parameters, allowsIndex = false, canWait = false }) {
+function argumentFilter(name, { parameters, allowsIndex = false, canWait = false, legacyArguments }) {
   const names = parameters === '' ? [] : parameters.split(', ');
   const required = Math.max(1, names.filter((parameter) => !parameter.endsWith('?')).length);
   // In a call with a ttl or a wait, wrong options could be meant as a condition or a duration.
@@ -91,6 +93,9 @@ function argumentFilter(name, { parameters, allowsIndex = false, canWait = false
       args = args.slice(0, -2);
     } else if (allowsIndex && isElementAndIndex(args)) {
       args = args.slice(0, 1);
+    }
+    if (legacyArguments !== undefined && lenientHandles.has(handle)) {
+      return legacyArguments(args);
     }
     if (args.length >= names.length && lenientHandles.has(handle)) {
       return withoutExtraArguments(args, names.length, dropsWrongOptions);

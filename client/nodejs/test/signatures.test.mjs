@@ -71,6 +71,19 @@ for (const [transport, handleWith] of Object.entries(handles)) {
     assert.equal(await kv.count(), 0);
     await assert.rejects(async () => handleWith({ ignoreExtraArguments: 'yes' }, context), TypeError);
   });
+
+  test(`ignoreExtraArguments gives incr the parameters of release 7a (${transport})`, async (context) => {
+    const kv = await handleWith({ ignoreExtraArguments: true }, context);
+    const extras = [undefined, null, false, true, 3600000, 3600000n, '3600000', -1, 'text', () => {}, { timeout: 60000 }, ['a']];
+    for (const [i, third] of extras.entries()) {
+      for (const [k, fourth] of extras.entries()) {
+        const key = `n:${i}:${k}`;
+        assert.deepEqual([key, await kv.incr(key, 5, third, fourth), await kv.ttl(key)], [key, Array.isArray(third) ? 1 : 5, Infinity]);
+      }
+    }
+    await assert.rejects(kv.incr('aborted', 1, { signal: AbortSignal.abort() }));
+    assert.equal(await kv.has('aborted'), false);
+  });
 }
 
 test('ignoreExtraArguments keeps refusing wrong options of methods with a ttl or a wait', async () => {
@@ -85,7 +98,6 @@ test('ignoreExtraArguments keeps refusing wrong options of methods with a ttl or
     setStream: ['a', [Buffer.from('2')], null],
     update: ['a', () => 2, null],
     getOrSet: ['b', () => 2, null],
-    incr: ['a', 1, null],
     cas: ['a', version, 2, null],
     expire: ['a', 60000],
     lock: ['lock'],
