@@ -46,6 +46,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/page_sweeps", "node/lsm/compaction/blob_copy.c",
         "        code = account_for_values(&file, &source->values, copy->n_seen, error);\n",
         "        (void)account_for_values(&file, &source->values, copy->n_seen, error);\n"),
+    "compaction-leaves-file": (
+        "a compaction ends before the last rows of a file, which then stays on the disk",
+        "unit/rows_room", "node/lsm/iterator/merging_iterator.c",
+        "run_part_is_whole(&source->version->parts[source->part]);", "source->has_row;"),
+    "unfinished-file-stays": (
+        "an idle shard keeps the files of a compaction that a restart has interrupted",
+        "unit/rows_room", "node/lsm/compaction/compaction.c",
+        "is_idle && plan_unfinished_files(lsm)", "is_idle && newer > threshold && plan_unfinished_files(lsm)"),
     "after-is-ignored": (
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",
         "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",

@@ -308,8 +308,12 @@ enum error_code merging_iterator_next(struct merging_iterator *merger, struct er
 }
 
 bool merging_iterator_only_oldest(const struct merging_iterator *merger) {
-    return merger->n_queued == 1 && merger->n > 1 && merger->queue[0]->age == merger->n - 1 &&
-           merger->queue[0]->begins_part;
+    if (merger->n_queued != 1 || merger->n == 1) {
+        return false;
+    }
+    const struct merging_source *source = merger->queue[0];
+    return source->age == merger->n - 1 && source->begins_part &&
+           run_part_is_whole(&source->version->parts[source->part]);
 }
 
 void merging_iterator_free(struct merging_iterator *merger) {

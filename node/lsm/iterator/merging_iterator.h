@@ -31,7 +31,8 @@ enum error_code merging_iterator_seek(struct merging_iterator *merger, struct sl
                                       bool is_descending, struct error *error);
 enum error_code merging_iterator_next(struct merging_iterator *merger, struct error *error);
 /* Whether only the oldest source has rows left and is at the start of a file, so that its remaining
- * files need no rewrite. */
+ * files need no rewrite. The rest of a partly compacted file does, because it keeps all of that
+ * file on the disk. */
 bool merging_iterator_only_oldest(const struct merging_iterator *merger);
 void merging_iterator_free(struct merging_iterator *merger);
 

@@ -67,6 +67,10 @@ void version_add_blob_file(struct lsm_version *version, struct lsm_file *file) {
     add_pointer(&version->values, &version->n_values, file);
 }
 
+bool run_part_is_whole(const struct run_part *part) {
+    return slice_equal(buffer_slice(&part->from), buffer_slice(&part->file->sstable.meta.first));
+}
+
 int run_part_compare(const void *a, const void *b) {
     const struct run_part *x = a;
     const struct run_part *y = b;

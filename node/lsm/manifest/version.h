@@ -108,6 +108,8 @@ struct lsm_version *version_apply(const struct lsm_version *version,
 void version_add_part(struct lsm_version *version, struct lsm_file *file, uint64_t run,
                       struct slice from);
 void version_add_blob_file(struct lsm_version *version, struct lsm_file *file);
+/* Returns false if a compaction has consumed the beginning of the file, which still takes space. */
+bool run_part_is_whole(const struct run_part *part);
 /* The order of version->parts, for qsort() and bsearch(). */
 int run_part_compare(const void *a, const void *b);
 /* Builds the search structures after the last file has been added. */

@@ -9,7 +9,7 @@
 #include "base/prng.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/file/file_cache.h"
-#include "node/lsm/lsm.h"
+#include "node/lsm/lsm_internal.h"
 #include "node/lsm/row/digest.h"
 
 enum { MODEL_PROJECTS = 3, MODEL_KEYS = 400, MODEL_KEY_SIZE = 24 };
@@ -109,6 +109,17 @@ static inline void model_compact(struct model_test *test, bool is_idle) {
         CHECK(lsm_compact(test->rows, is_idle, &did_work, NULL) == ERROR_NONE);
         CHECK(!lsm_manifest_is_stale(test->rows) || model_end_flush(test, 0));
     }
+}
+
+/* Returns the size of the files that a compaction has begun and not finished. */
+static inline uint64_t model_partly_compacted_bytes(const struct model_test *test) {
+    const struct lsm_version *version = test->rows->current;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        const struct run_part *part = &version->parts[i];
+        bytes += run_part_is_whole(part) ? 0 : part->file->sstable.meta.bytes;
+    }
+    return bytes;
 }
 
 static inline struct slice model_key(unsigned i, char text[MODEL_KEY_SIZE]) {

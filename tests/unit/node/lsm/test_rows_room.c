@@ -46,6 +46,16 @@ static void put(unsigned at, uint32_t size) {
     lsm_put(test.rows, place, true, &stored, model_value(&test, row));
 }
 
+static void remove_row(unsigned at) {
+    char text[MODEL_KEY_SIZE];
+    struct model_row *row = &test.now.rows[at / MODEL_KEYS][at % MODEL_KEYS];
+    struct internal_key place = model_place(&test.now, at / MODEL_KEYS, at % MODEL_KEYS, text);
+    model_look(&test, place, row);
+    test.now.entry++;
+    lsm_delete(test.rows, place, row->exists);
+    *row = (struct model_row){0};
+}
+
 static void hold(const char *file, ino_t inode) {
     for (unsigned i = 0; i < held.n; i++) {
         if (held.inodes[i] == inode) {
@@ -205,6 +215,61 @@ TEST_WITH(the_steps_of_a_merge_are_as_short_as_a_full_disk_needs_them, setup, te
     free_bytes = 112 * KIB;
     assert_in_range(merge(true), before, before + free_bytes);
     assert_true(room() < before / 10 * 6);
+}
+
+/* Leaves one file with the first `n` rows and the last row, and a newer run with the next
+ * `n_appended` rows. The steps of their compaction can end in the gap before the last row. */
+static void append_before_last_row(unsigned n, unsigned n_appended) {
+    for (unsigned at = 0; at < ROWS; at++) {
+        if (at < n || at == ROWS - 1) {
+            put(at, SIZE);
+        } else {
+            remove_row(at);
+        }
+    }
+    flush();
+    (void)merge(true);
+    for (unsigned at = n; at < n + n_appended; at++) {
+        put(at, SIZE);
+    }
+    flush();
+}
+
+TEST_WITH(a_compaction_finishes_every_file_that_it_has_begun, setup, teardown) {
+    for (unsigned n = 4; n < 40; n += 7) {
+        for (unsigned n_appended = 30; n_appended < 150; n_appended += 17) {
+            append_before_last_row(n, n_appended);
+            (void)merge(false);
+            assert_int_equal(model_partly_compacted_bytes(&test), 0);
+        }
+    }
+}
+
+/* A restart after each step loses the plan, which is not in the manifest. */
+static void merge_with_restarts(void) {
+    for (bool did_work = true; did_work;) {
+        CHECK(lsm_compact(test.rows, false, &did_work, NULL) == ERROR_NONE);
+        CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
+        model_close(&test);
+        model_open(&test, path);
+    }
+}
+
+TEST_WITH(an_idle_tree_finishes_the_files_of_an_interrupted_compaction, setup, teardown) {
+    unsigned n_unfinished = 0;
+    for (unsigned n_appended = 10; n_appended < 100; n_appended++) {
+        append_before_last_row(20, n_appended);
+        merge_with_restarts();
+        bool is_unfinished = test.rows->current->n_runs == 1 &&
+                             model_partly_compacted_bytes(&test) > listed_bytes() / 4;
+        uint64_t first_file = test.rows->current->parts[0].file->number;
+        (void)merge(true);
+        assert_in_range(model_partly_compacted_bytes(&test), 0, listed_bytes() / 4);
+        /* A nearly full disk may have no room to copy the whole files before it. */
+        assert_true(!is_unfinished || test.rows->current->parts[0].file->number == first_file);
+        n_unfinished += is_unfinished;
+    }
+    assert_true(n_unfinished > 0);
 }
 
 TEST_WITH(a_value_that_shrinks_and_grows_has_nothing_merged, setup, teardown) {
