@@ -5,9 +5,15 @@
 #include "tests/unit/client/client_fixture.h"
 #include "tests/unit/test.h"
 
-static struct sockaddr_in addresses[2];
+/* A lookup runs on a detached thread, which can outlive the test that started it. */
+static _Atomic uint16_t ports[2];
 static atomic_bool lookups_hang;
 static atomic_bool has_one_address;
+
+static struct sockaddr_in loopback(uint16_t port) {
+    return (struct sockaddr_in){
+        .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
+}
 
 int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
                        struct addrinfo **list);
@@ -23,10 +29,15 @@ int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo
     while (atomic_load(&lookups_hang)) {
         usleep(1000);
     }
-    *list = calloc(2, sizeof **list);
+    struct answer {
+        struct addrinfo list[2];
+        struct sockaddr_in addresses[2];
+    } *answer = calloc(1, sizeof *answer);
+    *list = answer->list;
     for (unsigned i = 0; i < 2; i++) {
-        (*list)[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&addresses[i],
-                                       .ai_addrlen = sizeof addresses[i],
+        answer->addresses[i] = loopback(ports[i]);
+        (*list)[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&answer->addresses[i],
+                                       .ai_addrlen = sizeof answer->addresses[i],
                                        .ai_next = i == 0 && !has_one_address ? *list + 1 : NULL};
     }
     return 0;
@@ -39,11 +50,10 @@ void __wrap_freeaddrinfo(struct addrinfo *list) {
 /* The silent socket never accepts. The kernel completes handshakes until its backlog is full. */
 static void connect_past_silent_address(int backlog) {
     struct fixture fixture = {.n = 1};
-    socklen_t size = sizeof addresses[0];
-    struct sockaddr *first = (struct sockaddr *)&addresses[0];
+    struct sockaddr_in address = loopback(0);
+    socklen_t size = sizeof address;
+    struct sockaddr *first = (struct sockaddr *)&address;
     int silent = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
-    addresses[0] =
-        (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     assert_int_equal(bind(silent, first, size), 0);
     assert_int_equal(listen(silent, backlog), 0);
     assert_int_equal(getsockname(silent, first, &size), 0);
@@ -51,8 +61,8 @@ static void connect_past_silent_address(int backlog) {
 
     fake_bind(&fixture.servers[0]);
     fake_serve(&fixture.servers[0], NULL, NULL);
-    addresses[1] = addresses[0];
-    addresses[1].sin_port = htons(fixture.servers[0].port);
+    ports[0] = ntohs(address.sin_port);
+    ports[1] = fixture.servers[0].port;
     snprintf(fixture.servers[0].seed, sizeof fixture.servers[0].seed, "kv.invalid:7101");
     open_client(&fixture, NULL);
     assert_int_equal(get(&fixture, 20000), IKV_OK);
@@ -80,9 +90,7 @@ TEST(a_connected_node_takes_over_from_a_slow_lookup) {
     for (unsigned i = 0; i < 3; i++) {
         fake_serve(&fixture.servers[i], NULL, NULL);
     }
-    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
-                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                                                       .sin_port = htons(fixture.servers[0].port)};
+    ports[0] = ports[1] = fixture.servers[0].port;
     ikv_options *options = quick_options();
     ikv_options_set_number(options, IKV_OPTION_CONNECT_TIMEOUT_MS, CONNECT_TIMEOUT_MS);
     open_client(&fixture, options);
@@ -108,9 +116,7 @@ TEST(a_connected_node_needs_no_lookup_for_another_connection) {
     ikv_project *project = NULL;
     fake_bind(&fixture.servers[0]);
     fake_serve(&fixture.servers[0], NULL, NULL);
-    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
-                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                                                       .sin_port = htons(fixture.servers[0].port)};
+    ports[0] = ports[1] = fixture.servers[0].port;
     atomic_store(&has_one_address, true);
     open_client(&fixture, NULL);
     assert_int_equal(get(&fixture, 20000), IKV_OK);
@@ -132,9 +138,7 @@ TEST(a_slow_lookup_is_named_in_the_error) {
     ikv_reply *reply = NULL;
     fake_bind(server);
     fake_serve(server, NULL, NULL);
-    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
-                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                                                       .sin_port = htons(server->port)};
+    ports[0] = ports[1] = fixture.servers[0].port;
     snprintf(server->seed, sizeof server->seed, "kv.invalid:7101");
     atomic_store(&lookups_hang, true);
     open_client(&fixture, NULL);
