@@ -53,7 +53,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "unfinished-file-stays": (
         "an idle shard keeps the files of a compaction that a restart has interrupted",
         "unit/rows_room", "node/lsm/compaction/compaction.c",
-        "is_idle && plan_unfinished_files(lsm)", "is_idle && newer > threshold && plan_unfinished_files(lsm)"),
+        "is_idle && plan_unfinished_files(lsm)",
+        "is_idle && newer > threshold && plan_unfinished_files(lsm)"),
     "after-is-ignored": (
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",
         "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",
