@@ -3,7 +3,7 @@
  * Eight or more adjacent runs of similar size are merged with each other. All runs are merged
  * into the oldest once the newer ones exceed half its size, counting the data that they delete
  * or shrink. A compaction advances through the keys in steps, and the manifest records each
- * step. It therefore needs little free space and resumes after a restart. */
+ * step. It therefore needs little free space, and a restart keeps the completed steps. */
 #include "base/threshold.h"
 #include "node/lsm/iterator/merging_iterator.h"
 #include "node/lsm/output/run_writer.h"
