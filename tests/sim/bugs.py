@@ -55,6 +55,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/rows_room", "node/lsm/compaction/compaction.c",
         "is_idle && plan_unfinished_files(lsm)",
         "is_idle && newer > threshold && plan_unfinished_files(lsm)"),
+    "corruption-as-no-memory": (
+        "a corrupt page that makes SQLite run out of memory stops the node",
+        "unit/page_sweeps", "node/lsm/file/database.c",
+        "return database->handle != NULL && reports_corruption(database, &rc, error)",
+        "return database->handle == NULL && reports_corruption(database, &rc, error)"),
     "after-is-ignored": (
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",
         "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",

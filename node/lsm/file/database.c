@@ -8,6 +8,23 @@
 #include "base/mem.h"
 #include "os/files.h"
 
+/* Runs SQLite's integrity check, and sets `error` if it reports a fault. *rc is SQLITE_ROW unless
+ * the check itself has failed. */
+static bool reports_corruption(const struct database *database, int *rc, struct error *error) {
+    sqlite3_stmt *statement = NULL;
+    *rc = sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
+    *rc = *rc == SQLITE_OK ? sqlite3_step(statement) : *rc;
+    const char *report = *rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0) : "ok";
+    *rc = report != NULL ? *rc : SQLITE_NOMEM;
+    bool is_corrupt = report != NULL && strcmp(report, "ok") != 0;
+    if (is_corrupt) {
+        (void)error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
+                        database->path, report);
+    }
+    sqlite3_finalize(statement);
+    return is_corrupt;
+}
+
 enum error_code database_error(const struct database *database, int rc, struct error *error) {
     int primary = rc & 0xff;
     int system_errno = database->handle != NULL ? sqlite3_system_errno(database->handle) : errno;
@@ -40,8 +57,11 @@ enum error_code database_error(const struct database *database, int rc, struct e
     if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
         return error_set(error, ERROR_LOCKED, "%s is in use by another process", database->path);
     }
+    /* SQLite also fails in this way if a corrupt cell makes it allocate an impossible size. */
     if (primary == SQLITE_NOMEM) {
-        return error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
+        return database->handle != NULL && reports_corruption(database, &rc, error)
+                   ? ERROR_CORRUPT
+                   : error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
     }
     /* SQLite reports a read that fails with EIO as a corrupt file system. */
     if (rc == SQLITE_IOERR_CORRUPTFS || rc == SQLITE_IOERR_READ) {
@@ -192,21 +212,10 @@ enum error_code database_check_header(const struct database *database, struct er
 }
 
 enum error_code database_check_pages(const struct database *database, struct error *error) {
-    sqlite3_stmt *statement = NULL;
-    int rc =
-        sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_step(statement);
-    }
-    enum error_code code = ERROR_NONE;
-    if (rc != SQLITE_ROW) {
-        code = database_error(database, rc, error);
-    } else if (strcmp((const char *)sqlite3_column_text(statement, 0), "ok") != 0) {
-        code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
-                         database->path, (const char *)sqlite3_column_text(statement, 0));
-    }
-    sqlite3_finalize(statement);
-    return code;
+    int rc = SQLITE_OK;
+    return reports_corruption(database, &rc, error) ? ERROR_CORRUPT
+           : rc == SQLITE_ROW                       ? ERROR_NONE
+                                                    : database_error(database, rc, error);
 }
 
 struct slice database_column(sqlite3_stmt *statement, int column) {

@@ -102,6 +102,7 @@ struct sweep {
     bool (*step)(void);
     enum promise promise;
     bool is_closed; /* The machine is not open when the step begins. */
+    uint64_t seed;  /* 0 selects IKV_TEST_SEED */
 };
 
 static void close_machine(void) {
@@ -177,7 +178,7 @@ static unsigned sweep_file(const struct sweep *sweep, const struct image *image)
 
 static void run_sweep(struct sweep sweep) {
     unsigned n_reported = 0;
-    prng_seed(&prng, tests_seed());
+    prng_seed(&prng, sweep.seed != 0 ? sweep.seed : tests_seed());
     close_and_save_images();
     f.machine = NULL;
     reset_fixture(&sweep);
@@ -358,6 +359,12 @@ TEST_WITH(the_receiver_of_a_snapshot, setup_shard, teardown) {
 
 TEST_WITH(a_split, setup_shard, teardown) {
     run_sweep((struct sweep){.files = "", .step = split, .promise = KEEPS_CHECKSUMS});
+}
+
+/* This seed flips a bit in a page header that makes an update fail with SQLITE_NOMEM. */
+TEST_WITH(a_corrupt_page_is_not_a_lack_of_memory, setup_shard, teardown) {
+    run_sweep(
+        (struct sweep){.files = "", .step = split, .promise = KEEPS_CHECKSUMS, .seed = 1799421429});
 }
 
 TEST_WITH(startup, setup_shard, teardown) {
