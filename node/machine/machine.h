@@ -211,6 +211,9 @@ enum error_code machine_verify(const struct machine_options *options, struct mac
  * complete new one. */
 enum error_code machine_replace(const struct machine_options *options, const char *staged,
                                 struct error *error);
+/* Completes a machine_replace() that a crash interrupted, and removes the files of an unfinished
+ * export or conversion. machine_open() does this first. */
+enum error_code machine_clean_up(const struct machine_options *options, struct error *error);
 
 /* Removes the closed database at `options->path`. Its data files are renamed to the prefix
  * `leftovers`, and the caller deletes them. After a crash, machine_open() either finds the complete

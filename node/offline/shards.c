@@ -146,9 +146,8 @@ int offline_export(const char *dir, const char *shard, const char *file) {
  * converted. */
 static bool is_legacy_format(const struct machine_options *options) {
     struct machine *machine = NULL;
-    bool is_legacy_format = !files_exists(options->path, ".received") &&
-                            machine_open_to_read(&machine, options, NULL) == ERROR_NONE &&
-                            machine_is_legacy(machine);
+    bool is_legacy_format =
+        machine_open_to_read(&machine, options, NULL) == ERROR_NONE && machine_is_legacy(machine);
     if (machine != NULL) {
         machine_abandon(machine);
     }
@@ -181,10 +180,13 @@ static enum error_code note_raised_level(void *data, const struct machine_entry 
 static enum error_code find_level(const struct machine_options *options, struct log_tool *tool,
                                   uint64_t *level, struct error *error) {
     struct machine *machine = NULL;
-    /* Opening a legacy file for writing would convert it. */
-    enum error_code code = is_legacy_format(options)
-                               ? machine_open_to_read(&machine, options, error)
-                               : machine_open(&machine, options, error);
+    /* The format is known only after an interrupted replacement is complete. */
+    enum error_code code = machine_clean_up(options, error);
+    if (code == ERROR_NONE) {
+        /* Opening a legacy file for writing would convert it. */
+        code = is_legacy_format(options) ? machine_open_to_read(&machine, options, error)
+                                         : machine_open(&machine, options, error);
+    }
     if (code != ERROR_NONE) {
         return code;
     }
@@ -230,9 +232,7 @@ static enum error_code convert_to_legacy(const struct machine_options *options,
     /* Earlier releases would keep these. */
     (void)files_remove_all(options->path, SNAPSHOT_SUFFIX, NULL);
     if (is_legacy_format(options)) {
-        /* Remove what a crash may have left. */
-        enum error_code code = files_remove_all(options->path, ".converted", error);
-        return code == ERROR_NONE ? lsm_remove_files(options->path, error) : code;
+        return lsm_remove_files(options->path, error); /* A crash may have left them. */
     }
     enum error_code code = machine_open(&machine, options, error);
     return code == ERROR_NONE ? machine_close_to_file(machine, error) : code;

@@ -217,9 +217,7 @@ static enum error_code remove_unfinished(const char *path, struct error *error) 
     return code;
 }
 
-/* Completes a machine_replace() that a crash interrupted. */
-static enum error_code finish_replacement(const struct machine_options *options,
-                                          struct error *error) {
+enum error_code machine_clean_up(const struct machine_options *options, struct error *error) {
     enum error_code removed = remove_unfinished(options->path, error);
     if (removed != ERROR_NONE) {
         return removed;
@@ -258,7 +256,7 @@ static bool is_missing_or_empty(const char *path) {
 enum error_code machine_open(struct machine **machine, const struct machine_options *options,
                              struct error *error) {
     *machine = NULL;
-    enum error_code code = options->is_in_memory ? ERROR_NONE : finish_replacement(options, error);
+    enum error_code code = options->is_in_memory ? ERROR_NONE : machine_clean_up(options, error);
     if (code == ERROR_NONE && options->must_exist && is_missing_or_empty(options->path)) {
         return error_set(error, ERROR_CORRUPT, "shard %u is corrupt: %s is missing or empty",
                          options->shard, options->path);

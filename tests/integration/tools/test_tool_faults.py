@@ -1,7 +1,8 @@
 """The offline tools are killed, hit an I/O error or run out of space at one of their disk calls.
 
 A tool that reports success must have produced the right data. After a failure, a second attempt
-must do so. The merge gate tries a few calls of each tool, and TOOL_FAULTS sets how many.
+must do so, even if another attempt was killed in between.
+The merge gate tries a few calls of each tool, and TOOL_FAULTS sets how many.
 """
 
 import contextlib
@@ -87,6 +88,11 @@ class ToolFaultsTest(ClusterTest):
                 if status != 0:
                     self.check_failure(kind, status, err)
                     after_failure()
+                    fault = self.faults.at_call("kill", random.randint(1, number), self.data)
+                    status, out, err = self.run_tool(words, fault)
+                if status != 0:
+                    self.check_failure("kill", status, err)
+                    after_failure()
                     out = self.succeeds(*words)
                 self.assertEqual(result(out), expected)
 
@@ -164,3 +170,17 @@ class ToolFaultsTest(ClusterTest):
             shutil.copy(path, self.data)
         (self.data / "shard-0.db.converted").touch()
         self.assertEqual(legacy_contents(self.succeeds("downgrade", *self.config)), expected)
+
+        # A crash during the replacement leaves only the staged file. Killing the next attempt at
+        # its first calls must not leave a journal.
+        self.succeeds("downgrade", *self.config)  # `verify` has converted the shard again.
+        (self.data / "shard-0.db").rename(self.data / "shard-0.db.received")
+        shutil.rmtree(self.original)
+        shutil.copytree(self.data, self.original)
+
+        def kills(trace):
+            calls = enumerate(re.findall(r"disk call: (.*)", trace), 1)
+            return [("kill", call, number) for number, call in calls if "shard-0.db" in call][:12]
+
+        self.check_faults(("downgrade", *self.config), legacy_contents, choose=kills)
+        self.assertEqual(self.contents(), expected)
