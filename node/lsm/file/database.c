@@ -14,7 +14,9 @@ static bool reports_corruption(const struct database *database, int *rc, struct 
     sqlite3_stmt *statement = NULL;
     *rc = sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
     *rc = *rc == SQLITE_OK ? sqlite3_step(statement) : *rc;
-    const char *report = *rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0) : "ok";
+    const char *report = *rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0)
+                         : (*rc & 0xff) == SQLITE_CORRUPT ? sqlite3_errstr(*rc)
+                                                          : "ok";
     *rc = report != NULL ? *rc : SQLITE_NOMEM;
     bool is_corrupt = report != NULL && strcmp(report, "ok") != 0;
     if (is_corrupt) {
