@@ -58,8 +58,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "corruption-as-no-memory": (
         "a corrupt page that makes SQLite run out of memory stops the node",
         "unit/page_sweeps", "node/lsm/file/database.c",
-        "return database->handle != NULL && reports_corruption(database, &rc, error)",
-        "return database->handle == NULL && reports_corruption(database, &rc, error)"),
+        "SQLITE_NOMEM && failed_allocations == 0", "SQLITE_NOMEM && failed_allocations == 1"),
+    "no-memory-as-corruption": (
+        "an integrity check that runs out of memory reports an intact file as corrupt",
+        "unit/page_memory", "node/lsm/file/database.c",
+        "failed_allocations != failed_before", "failed_allocations < failed_before"),
     "after-is-ignored": (
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",
         "if (sequence >= session->low && once_find_result(session, sequence) == NULL) {",

@@ -1,6 +1,7 @@
 #include "node/lsm/file/database.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -8,23 +9,10 @@
 #include "base/mem.h"
 #include "os/files.h"
 
-/* Runs SQLite's integrity check, and sets `error` if it reports a fault. *rc is SQLITE_ROW unless
- * the check itself has failed. */
-static bool reports_corruption(const struct database *database, int *rc, struct error *error) {
-    sqlite3_stmt *statement = NULL;
-    *rc = sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
-    *rc = *rc == SQLITE_OK ? sqlite3_step(statement) : *rc;
-    const char *report = *rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0)
-                         : (*rc & 0xff) == SQLITE_CORRUPT ? sqlite3_errstr(*rc)
-                                                          : "ok";
-    *rc = report != NULL ? *rc : SQLITE_NOMEM;
-    bool is_corrupt = report != NULL && strcmp(report, "ok") != 0;
-    if (is_corrupt) {
-        (void)error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
-                        database->path, report);
-    }
-    sqlite3_finalize(statement);
-    return is_corrupt;
+static _Atomic uint64_t failed_allocations;
+
+void database_note_failed_allocation(void) {
+    failed_allocations++;
 }
 
 enum error_code database_error(const struct database *database, int rc, struct error *error) {
@@ -59,11 +47,14 @@ enum error_code database_error(const struct database *database, int rc, struct e
     if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
         return error_set(error, ERROR_LOCKED, "%s is in use by another process", database->path);
     }
-    /* SQLite also fails in this way if a corrupt cell makes it allocate an impossible size. */
+    /* SQLite also returns this code, without an allocation, if a page makes a size impossible. */
+    if (primary == SQLITE_NOMEM && failed_allocations == 0) {
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: a page contains an invalid size; see docs/corruption.md",
+                         database->path);
+    }
     if (primary == SQLITE_NOMEM) {
-        return database->handle != NULL && reports_corruption(database, &rc, error)
-                   ? ERROR_CORRUPT
-                   : error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
+        return error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
     }
     /* SQLite reports a read that fails with EIO as a corrupt file system. */
     if (rc == SQLITE_IOERR_CORRUPTFS || rc == SQLITE_IOERR_READ) {
@@ -214,10 +205,26 @@ enum error_code database_check_header(const struct database *database, struct er
 }
 
 enum error_code database_check_pages(const struct database *database, struct error *error) {
-    int rc = SQLITE_OK;
-    return reports_corruption(database, &rc, error) ? ERROR_CORRUPT
-           : rc == SQLITE_ROW                       ? ERROR_NONE
-                                                    : database_error(database, rc, error);
+    sqlite3_stmt *statement = NULL;
+    uint64_t failed_before = failed_allocations;
+    int rc =
+        sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(statement);
+    }
+    const char *report = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0) : NULL;
+    enum error_code code = ERROR_NONE;
+    /* The check reports a page that it cannot allocate as a fault of the file. */
+    if (failed_allocations != failed_before) {
+        code = database_error(database, SQLITE_NOMEM, error);
+    } else if (report == NULL) {
+        code = database_error(database, rc, error);
+    } else if (strcmp(report, "ok") != 0) {
+        code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
+                         database->path, report);
+    }
+    sqlite3_finalize(statement);
+    return code;
 }
 
 struct slice database_column(sqlite3_stmt *statement, int column) {

@@ -34,6 +34,9 @@ enum error_code database_checkpoint(const struct database *database, struct erro
 /* Translates the SQLite result code `rc`. A failed fsync ends the process, because the kernel may
  * have dropped data and a later fsync would report success. */
 enum error_code database_error(const struct database *database, int rc, struct error *error);
+/* SQLite's allocator calls this whenever it fails, on any thread. Until then, SQLITE_NOMEM means
+ * that a file is corrupt. */
+void database_note_failed_allocation(void);
 
 /* Runs SQL without parameters. */
 enum error_code database_execute(const struct database *database, const char *sql,

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "node/lsm/file/database.h"
 #include "node/lsm/memtable/pool.h"
 
 /* A block holds one database page and SQLite's cache header for it. Other sizes come from
@@ -34,8 +35,13 @@ static struct head *head_of(void *block) {
     return (struct head *)block - 1;
 }
 
+/* `head` is the result of an allocation. */
 static void *block_of(struct head *head) {
-    return head != NULL ? head + 1 : NULL;
+    if (head == NULL) {
+        database_note_failed_allocation();
+        return NULL;
+    }
+    return head + 1;
 }
 
 static void *block_new(int size) {
