@@ -171,16 +171,12 @@ class ToolFaultsTest(ClusterTest):
         (self.data / "shard-0.db.converted").touch()
         self.assertEqual(legacy_contents(self.succeeds("downgrade", *self.config)), expected)
 
-        # A crash during the replacement leaves only the staged file. Killing the next attempt at
-        # its first calls must not leave a journal.
+        # A crash during the replacement leaves only the staged file. The next attempt must rename
+        # it and write nothing to it, because another crash would leave a journal.
         self.succeeds("downgrade", *self.config)  # `verify` has converted the shard again.
         (self.data / "shard-0.db").rename(self.data / "shard-0.db.received")
-        shutil.rmtree(self.original)
-        shutil.copytree(self.data, self.original)
-
-        def kills(trace):
-            calls = enumerate(re.findall(r"disk call: (.*)", trace), 1)
-            return [("kill", call, number) for number, call in calls if "shard-0.db" in call][:12]
-
-        self.check_faults(("downgrade", *self.config), legacy_contents, choose=kills)
-        self.assertEqual(self.contents(), expected)
+        fault = self.faults.at_call("count", 0, self.data)
+        status, out, trace = self.run_tool(("downgrade", *self.config), fault)
+        self.assertEqual(status, 0, trace[-1000:])
+        self.assertEqual(re.findall(r"disk call: (\w+) .*/shard-0\.db", trace), ["rename"])
+        self.assertEqual(legacy_contents(out), expected)
