@@ -627,7 +627,6 @@ static int run(struct config *config) {
     (void)signal(SIGHUP, SIG_IGN); /* until there is something to reload */
     restrict_existing_files(config->data_dir);
     mem_enable_large_cache();
-    page_memory_install();
     uv_loop_init(&loop);
     say_set_level(config->log_level);
     say_info("starting", "version=%s build_id=%s node=%u cluster=%s data_dir=%s", release_name(),
@@ -663,6 +662,7 @@ int main(int argc, char **argv) {
         return sandbox_main();
     }
     fork_server_note_program(argc, argv);
+    page_memory_install(); /* The tools need it too, to tell a lack of memory from corruption. */
     struct config *config = mem_zalloc(1, sizeof *config);
     struct error error = {0};
     set_private_umask();

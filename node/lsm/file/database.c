@@ -214,12 +214,14 @@ enum error_code database_check_pages(const struct database *database, struct err
     }
     const char *report = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(statement, 0) : NULL;
     enum error_code code = ERROR_NONE;
-    /* The check reports a page that it cannot allocate as a fault of the file. */
-    if (failed_allocations != failed_before) {
+    if (report == NULL) {
+        code = database_error(database, rc == SQLITE_ROW ? SQLITE_NOMEM : rc, error);
+    } else if (strcmp(report, "ok") == 0) {
+        code = ERROR_NONE;
+    } else if (failed_allocations != failed_before) {
+        /* The check reports a page that it cannot allocate as a fault of the file. */
         code = database_error(database, SQLITE_NOMEM, error);
-    } else if (report == NULL) {
-        code = database_error(database, rc, error);
-    } else if (strcmp(report, "ok") != 0) {
+    } else {
         code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                          database->path, report);
     }

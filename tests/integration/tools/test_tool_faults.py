@@ -16,7 +16,7 @@ import subprocess
 from pathlib import Path
 
 from harness.case import ClusterTest
-from harness.cluster import ROOT, run_server
+from harness.cluster import ROOT, Options, run_server
 from harness.disk import DiskFaults
 
 N_FAULTS = int(os.environ.get("TOOL_FAULTS", 3))
@@ -145,6 +145,21 @@ class ToolFaultsTest(ClusterTest):
         self.unpack(LEVEL_2, "place")
         source = (self.folder / "place", "--until", "latest", "--project", "default")
         self.check_faults(("restore", *source, *self.config), lines)
+
+    def test_a_lack_of_memory_is_not_reported_as_corruption(self):
+        """A restore would take an older backup instead, and a recovery would discard the shard."""
+        self.unpack(LEVEL_5, "nodes")
+        self.reset()
+        reports = ""
+        for limit in range(1 << 20, 256 << 20, 128 << 10):
+            command = ["prlimit", f"--data={limit}", Options.binary, "verify", self.data]
+            result = subprocess.run(command, capture_output=True, text=True, check=False)
+            self.assertNotIn("CORRUPT", result.stdout, f"with {limit} bytes")
+            reports += result.stdout
+            if result.returncode == 0:
+                break
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertRegex(reports, "NOT CHECKED: .*: out of memory")
 
     def test_forced_recovery_that_converts_legacy_files(self):
         self.unpack(LEVEL_2, "nodes")
