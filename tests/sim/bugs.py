@@ -61,7 +61,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "SQLITE_NOMEM && failed_allocations == 0", "SQLITE_NOMEM && failed_allocations == 1"),
     "no-memory-as-corruption": (
         "an integrity check that runs out of memory reports an intact file as corrupt",
-        "unit/page_memory", "node/lsm/file/database.c",
+        "unit/failed_allocations", "node/lsm/file/database.c",
         "failed_allocations != failed_before", "failed_allocations < failed_before"),
     "after-is-ignored": (
         "an ordered command runs before its predecessors", "node/machine/exec/once.c",

@@ -21,7 +21,10 @@ static enum error_code find_last_value(struct blob_file *file, uint64_t *last,
                                        struct error *error) {
     sqlite3_stmt *get =
         immutable_db_prepare(&file->file, "SELECT coalesce(max(id), 0) FROM large", error);
-    int rc = get != NULL ? sqlite3_step(get) : SQLITE_ERROR;
+    if (get == NULL) {
+        return file->file.failed;
+    }
+    int rc = sqlite3_step(get);
     *last = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(get, 0) : 0;
     sqlite3_finalize(get);
     return rc == SQLITE_ROW ? ERROR_NONE : database_error(&file->file, rc, error);

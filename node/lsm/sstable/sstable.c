@@ -448,8 +448,11 @@ static enum error_code check_blocks(struct sstable_cursor *cursor, struct error 
     enum error_code code = first_keys != NULL ? ERROR_NONE : file->file.failed;
     for (uint64_t number = 1; number <= file->meta.blocks && code == ERROR_NONE; number++) {
         code = sstable_seek_position(cursor, number, 0, error);
-        const void *key =
-            sqlite3_step(first_keys) == SQLITE_ROW ? sqlite3_column_blob(first_keys, 0) : NULL;
+        int rc = sqlite3_step(first_keys);
+        if (code == ERROR_NONE && rc != SQLITE_ROW && rc != SQLITE_DONE) {
+            return database_error(&file->file, rc, error);
+        }
+        const void *key = rc == SQLITE_ROW ? sqlite3_column_blob(first_keys, 0) : NULL;
         bool is_right = code == ERROR_NONE && key != NULL &&
                         (uint64_t)sqlite3_column_int64(first_keys, 1) == number &&
                         slice_equal(slice_make(key, (size_t)sqlite3_column_bytes(first_keys, 0)),

@@ -228,11 +228,13 @@ static enum error_code copy_table(const struct database *from, const struct data
     rc = rc == SQLITE_OK ? sqlite3_prepare_v2(to->handle, sql, -1, &put, NULL) : rc;
     int got = SQLITE_DONE;
     while (rc == SQLITE_OK && (got = sqlite3_step(get)) == SQLITE_ROW) {
-        for (int i = 0; i < sqlite3_column_count(get); i++) {
-            (void)sqlite3_bind_value(put, i + 1, sqlite3_column_value(get, i));
+        for (int i = 0; i < sqlite3_column_count(get) && rc == SQLITE_OK; i++) {
+            rc = sqlite3_bind_value(put, i + 1, sqlite3_column_value(get, i));
         }
-        (void)sqlite3_step(put);
-        rc = sqlite3_reset(put); /* returns the result of the step */
+        if (rc == SQLITE_OK) {
+            (void)sqlite3_step(put);
+            rc = sqlite3_reset(put); /* returns the result of the step */
+        }
     }
     sqlite3_finalize(get);
     sqlite3_finalize(put);

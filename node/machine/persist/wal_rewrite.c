@@ -92,7 +92,7 @@ static int open_and_rewrite(sqlite3_vfs *vfs, const char *path, const char *name
 int wal_rewrite(const char *path) {
     sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
     if (vfs == NULL) {
-        return SQLITE_ERROR;
+        return SQLITE_NOMEM; /* SQLite could not initialize itself. */
     }
     size_t size = strlen(path) + sizeof "-wal";
     char *wal_name = mem_alloc(size);

@@ -147,13 +147,16 @@ class ToolFaultsTest(ClusterTest):
         self.check_faults(("restore", *source, *self.config), lines)
 
     def test_a_lack_of_memory_is_not_reported_as_corruption(self):
-        """A restore would take an older backup instead, and a recovery would discard the shard."""
+        """A restore would take an older backup instead."""
         self.unpack(LEVEL_5, "nodes")
         self.reset()
         reports = ""
         for limit in range(1 << 20, 256 << 20, 128 << 10):
-            command = ["prlimit", f"--data={limit}", Options.binary, "verify", self.data]
-            result = subprocess.run(command, capture_output=True, text=True, check=False)
+            # A run that aborts would lose its buffered output.
+            limited = ["stdbuf", "-oL", "prlimit", "--core=0", f"--data={limit}", Options.binary]
+            result = subprocess.run(
+                [*limited, "verify", self.data], capture_output=True, text=True, timeout=120
+            )
             self.assertNotIn("CORRUPT", result.stdout, f"with {limit} bytes")
             reports += result.stdout
             if result.returncode == 0:

@@ -89,66 +89,34 @@ TEST(pages_are_packed_and_given_back) {
     assert_true(page_memory_bytes() <= CHUNK);
 }
 
-static sqlite3_mem_methods real_methods;
-static unsigned failing_in; /* 1 makes the next allocation fail, and 0 none */
-
-static void *allocate_or_fail(int size) {
-    if (failing_in > 0 && --failing_in == 0) {
-        database_note_failed_allocation();
-        return NULL;
-    }
-    return real_methods.xMalloc(size);
-}
-
 /* Makes the kernel refuse the pool's next chunk. */
 static void exhaust_the_pool(void) {
     static void *pages[BLOCKS];
     struct rlimit limit;
     unsigned n = 0;
+    assert_int_equal(sqlite3_initialize(), SQLITE_OK);
     assert_int_equal(getrlimit(RLIMIT_AS, &limit), 0);
     assert_int_equal(setrlimit(RLIMIT_AS, &(struct rlimit){.rlim_max = limit.rlim_max}), 0);
-    while (n < BLOCKS && (pages[n] = real_methods.xMalloc(PAGE_BLOCK)) != NULL) {
+    while (n < BLOCKS && (pages[n] = sqlite3_malloc(PAGE_BLOCK)) != NULL) {
         n++;
     }
     assert_int_equal(setrlimit(RLIMIT_AS, &limit), 0);
     assert_true(n < BLOCKS);
     while (n > 0) {
-        real_methods.xFree(pages[--n]);
+        sqlite3_free(pages[--n]);
     }
 }
 
-TEST(a_lack_of_memory_is_never_corruption) {
+TEST(a_failed_allocation_is_counted) {
     char path[] = "/intact";
     struct database database = {.path = path};
     struct error error;
     assert_int_equal(database_error(&database, SQLITE_NOMEM, &error), ERROR_CORRUPT);
     exhaust_the_pool();
     assert_int_equal(database_error(&database, SQLITE_NOMEM, &error), ERROR_NOMEM);
-
-    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE;
-    assert_int_equal(sqlite3_open_v2(path, &database.handle, flags, "memdb"), SQLITE_OK);
-    assert_int_equal(database_execute(&database,
-                                      "CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(200000))",
-                                      &error),
-                     ERROR_NONE);
-    /* Each allocation of the check fails in turn, until one run needs fewer. */
-    unsigned nth = 0;
-    do {
-        (void)sqlite3_db_release_memory(database.handle);
-        failing_in = ++nth;
-        enum error_code code = database_check_pages(&database, &error);
-        assert_true(code == ERROR_NONE || (code == ERROR_NOMEM && failing_in == 0));
-    } while (failing_in == 0);
-    failing_in = 0;
-    assert_true(nth > 1);
-    database_disconnect(&database);
 }
 
 int main(void) {
     page_memory_install();
-    ASSERT(sqlite3_config(SQLITE_CONFIG_GETMALLOC, &real_methods) == SQLITE_OK);
-    sqlite3_mem_methods methods = real_methods;
-    methods.xMalloc = allocate_or_fail;
-    ASSERT(sqlite3_config(SQLITE_CONFIG_MALLOC, &methods) == SQLITE_OK);
     return tests_run(NULL, NULL);
 }
