@@ -238,6 +238,9 @@ static enum error_code copy_table(const struct database *from, const struct data
     }
     sqlite3_finalize(get);
     sqlite3_finalize(put);
+    if (rc == SQLITE_RANGE) { /* The source's schema has an extra column. */
+        return database_error(from, SQLITE_CORRUPT, error);
+    }
     return rc == SQLITE_OK && got == SQLITE_DONE
                ? ERROR_NONE
                : database_error(rc != SQLITE_OK ? to : from, rc != SQLITE_OK ? rc : got, error);

@@ -157,6 +157,20 @@ TEST_WITH(a_shard_with_legacy_values, setup_shard, teardown) {
     sweep();
 }
 
+/* Only some of its allocations make the check report a fault, so each one fails in turn. */
+TEST_WITH(every_allocation_of_an_integrity_check, setup_shard, teardown) {
+    const struct database *database = &f.machine->tables.database;
+    do {
+        (void)sqlite3_db_release_memory(database->handle);
+        n_allocations = 0;
+        failing++;
+        enum error_code code = database_check_pages(database, &f.error);
+        assert_true(code == ERROR_NONE || (code == ERROR_NOMEM && n_allocations >= failing));
+    } while (n_allocations >= failing);
+    assert_true(failing > 1);
+    failing = 0;
+}
+
 int main(void) {
     ASSERT(sqlite3_config(SQLITE_CONFIG_GETMALLOC, &real_methods) == SQLITE_OK);
     sqlite3_mem_methods methods = real_methods;

@@ -352,6 +352,12 @@ TEST_WITH(the_sender_of_a_single_file, setup_shard, teardown) {
     run_sweep((struct sweep){.files = "", .step = send_single_file, .promise = OUTPUT_IS_INTACT});
 }
 
+/* One flipped bit turns the letter l in a column's name into a comma. */
+TEST_WITH(an_extra_column_ends_an_export, setup_shard, teardown) {
+    run_sql(f.path, "ALTER TABLE meta ADD COLUMN extra");
+    assert_int_equal(machine_export(f.machine, output_path(""), &f.error), ERROR_CORRUPT);
+}
+
 TEST_WITH(the_receiver_of_a_snapshot, setup_shard, teardown) {
     run_sweep((struct sweep){
         .files = "", .step = receive_snapshot, .promise = OUTPUT_IS_INTACT, .is_closed = true});
