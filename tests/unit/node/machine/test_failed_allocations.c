@@ -160,6 +160,9 @@ TEST_WITH(a_shard_with_legacy_values, setup_shard, teardown) {
 /* Only some of its allocations make the check report a fault, so each one fails in turn. */
 TEST_WITH(every_allocation_of_an_integrity_check, setup_shard, teardown) {
     const struct database *database = &f.machine->tables.database;
+    /* SQLite keeps a few page buffers, so the check of a small file allocates none. */
+    const char *grow = "CREATE TABLE padding AS SELECT zeroblob(400000)";
+    assert_int_equal(database_execute(database, grow, &f.error), ERROR_NONE);
     do {
         (void)sqlite3_db_release_memory(database->handle);
         n_allocations = 0;
