@@ -50,11 +50,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a compaction ends before the last rows of a file, which then stays on the disk",
         "unit/rows_room", "node/lsm/iterator/merging_iterator.c",
         "run_part_is_whole(&source->version->parts[source->part]);", "source->has_row;"),
-    "unfinished-file-stays": (
-        "an idle shard keeps the files of a compaction that a restart has interrupted",
+    "idle-tree-copies-rows": (
+        "after a restart, an idle shard copies rows although no compaction is due",
         "unit/rows_room", "node/lsm/compaction/compaction.c",
-        "is_idle && plan_unfinished_files(lsm)",
-        "is_idle && newer > threshold && plan_unfinished_files(lsm)"),
+        "bool rewrites_oldest = is_oldest_run_dense(version, is_idle);",
+        "bool rewrites_oldest = is_oldest_run_dense(version, is_idle) ||\n"
+        "    (is_idle && !run_part_is_whole(&version->parts[version->n_parts - 1]));"),
     "corruption-as-no-memory": (
         "a corrupt page that makes SQLite run out of memory stops the node",
         "unit/page_sweeps", "node/lsm/file/database.c",

@@ -112,25 +112,14 @@ static bool plan_partial_compaction(struct lsm *lsm) {
     return true;
 }
 
-/* The partly compacted files of the oldest run. Any share of their rows may be garbage, and they
- * may not refer to their values any more. */
-struct unfinished_files {
-    uint64_t bytes;
-    uint64_t blob_bytes;
-    struct slice from; /* where the rest of the first one begins */
-};
-
-static struct unfinished_files unfinished_files_of(const struct lsm_version *version) {
-    struct unfinished_files files = {0};
+/* A partly compacted file may not refer to its values any more. */
+static uint64_t doubtful_blob_bytes(const struct lsm_version *version) {
+    uint64_t bytes = 0;
     for (unsigned i = version->runs[version->n_runs - 1]; i < version->n_parts; i++) {
         const struct run_part *part = &version->parts[i];
-        if (!run_part_is_whole(part)) {
-            files.from = files.bytes == 0 ? buffer_slice(&part->from) : files.from;
-            files.bytes += part->file->sstable.meta.bytes;
-            files.blob_bytes += part->file->sstable.meta.blob_bytes;
-        }
+        bytes += run_part_is_whole(part) ? 0 : part->file->sstable.meta.blob_bytes;
     }
-    return files;
+    return bytes;
 }
 
 /* Includes new values, since each may hide an old one. A row with a changed expiry refers to an
@@ -149,7 +138,7 @@ static uint64_t newer_runs_bytes(const struct lsm *lsm) {
     uint64_t stored = version_blob_totals(version).live_bytes;
     uint64_t old = blob_bytes_of(version, version->n_runs - 1);
     /* Uncertain bytes may start a compaction, but must not cause backpressure during one. */
-    old -= lsm->plans[PLAN_FULL].newest == 0 ? unfinished_files_of(version).blob_bytes : 0;
+    old -= lsm->plans[PLAN_FULL].newest == 0 ? doubtful_blob_bytes(version) : 0;
     uint64_t added = stored > old ? stored - old : 0;
     return weight + (added < referenced ? added : referenced);
 }
@@ -204,26 +193,6 @@ static bool is_oldest_run_dense(const struct lsm_version *version, bool is_idle)
     return is_tombstone_dense(tombstones, bytes, is_idle);
 }
 
-/* A plan is not in the manifest, so a restart or an installed snapshot can leave files partly
- * compacted. Earlier files are skipped if possible, because a nearly full disk may have no room to
- * copy them. */
-static bool plan_unfinished_files(struct lsm *lsm) {
-    const struct lsm_version *version = lsm->current;
-    struct compaction_plan *plan = &lsm->plans[PLAN_FULL];
-    struct unfinished_files files = unfinished_files_of(version);
-    if (files.bytes <= share_of_oldest(version, IDLE_TRIGGER_PERCENT, 0)) {
-        return false;
-    }
-    plan->rewrites_oldest = false; /* or begin_plan() would start at the first key */
-    begin_plan(lsm, PLAN_FULL, 0, version->n_runs - 1);
-    if (version->n_runs == 1 || slice_compare(files.from, buffer_slice(&plan->since)) < 0) {
-        buffer_assign(&plan->since, files.from);
-    }
-    plan->rewrites_oldest = true;
-    plan->shrunk_bytes = lsm->shrunk_bytes;
-    return true;
-}
-
 static bool plan_full_compaction(struct lsm *lsm, bool is_idle) {
     const struct lsm_version *version = lsm->current;
     if (version->n_runs == 0) {
@@ -237,7 +206,7 @@ static bool plan_full_compaction(struct lsm *lsm, bool is_idle) {
     bool rewrites_oldest = is_oldest_run_dense(version, is_idle);
     if (!version_has_legacy_rows(version) && !rewrites_oldest &&
         !are_newer_runs_dense(lsm, is_idle) && newer <= threshold) {
-        return is_idle && plan_unfinished_files(lsm);
+        return false;
     }
     lsm->plans[PLAN_FULL].rewrites_oldest = rewrites_oldest;
     begin_plan(lsm, PLAN_FULL, 0, version->n_runs - 1);

@@ -39,6 +39,7 @@ struct model_test {
     uint32_t most_value;
     struct model now;
     struct buffer value;
+    uint64_t interrupted_bytes; /* the size of the partly compacted files at the last open */
 };
 
 static inline void model_check_code(enum error_code code, const struct error *error) {
@@ -50,6 +51,17 @@ static inline void model_check_code(enum error_code code, const struct error *er
 
 static inline void model_sql(struct model_test *test, const char *sql) {
     CHECK(sqlite3_exec(test->shard, sql, NULL, NULL, NULL) == SQLITE_OK);
+}
+
+/* Returns the size of the files that a compaction has begun and not finished. */
+static inline uint64_t model_partly_compacted_bytes(const struct model_test *test) {
+    const struct lsm_version *version = test->rows->current;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        const struct run_part *part = &version->parts[i];
+        bytes += run_part_is_whole(part) ? 0 : part->file->sstable.meta.bytes;
+    }
+    return bytes;
 }
 
 /* Opens the shard's database at `path`, and the LSM files with that prefix. */
@@ -64,6 +76,7 @@ static inline void model_open(struct model_test *test, const char *path) {
                                   .file_bytes = 64 * KIB,
                                   .files = test->files};
     model_check_code(lsm_open(&test->rows, &options, &error), &error);
+    test->interrupted_bytes = model_partly_compacted_bytes(test);
 }
 
 static inline void model_close(struct model_test *test) {
@@ -109,17 +122,6 @@ static inline void model_compact(struct model_test *test, bool is_idle) {
         CHECK(lsm_compact(test->rows, is_idle, &did_work, NULL) == ERROR_NONE);
         CHECK(!lsm_manifest_is_stale(test->rows) || model_end_flush(test, 0));
     }
-}
-
-/* Returns the size of the files that a compaction has begun and not finished. */
-static inline uint64_t model_partly_compacted_bytes(const struct model_test *test) {
-    const struct lsm_version *version = test->rows->current;
-    uint64_t bytes = 0;
-    for (unsigned i = 0; i < version->n_parts; i++) {
-        const struct run_part *part = &version->parts[i];
-        bytes += run_part_is_whole(part) ? 0 : part->file->sstable.meta.bytes;
-    }
-    return bytes;
 }
 
 static inline struct slice model_key(unsigned i, char text[MODEL_KEY_SIZE]) {

@@ -184,8 +184,9 @@ static void check_room(void) {
     print_message("%u runs, %u files, %llu KB for %llu KB\n", figures.runs, figures.files,
                   (unsigned long long)figures.file_bytes / 1000, (unsigned long long)bytes / 1000);
     assert_true(figures.file_bytes < bytes / 10 * 13 + 400000);
-    /* The margin above would hide several such files, which are far larger in a real shard. */
-    assert_in_range(model_partly_compacted_bytes(&test), 0, figures.file_bytes / 4);
+    /* The margin above would hide several such files, which are far larger in a real shard. Only a
+     * restart may leave any. */
+    assert_in_range(model_partly_compacted_bytes(&test), 0, test.interrupted_bytes);
 }
 
 static void operate(unsigned n) {

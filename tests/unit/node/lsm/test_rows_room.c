@@ -255,21 +255,30 @@ static void merge_with_restarts(void) {
     }
 }
 
-TEST_WITH(an_idle_tree_finishes_the_files_of_an_interrupted_compaction, setup, teardown) {
-    unsigned n_unfinished = 0;
+/* The copy could take the last free space, which a later deletion or clear needs. */
+TEST_WITH(an_interrupted_file_is_not_copied_until_a_compaction_is_due, setup, teardown) {
+    unsigned n_interrupted = 0;
     for (unsigned n_appended = 10; n_appended < 100; n_appended++) {
         append_before_last_row(20, n_appended);
         merge_with_restarts();
-        bool is_unfinished = test.rows->current->n_runs == 1 &&
-                             model_partly_compacted_bytes(&test) > listed_bytes() / 4;
-        uint64_t first_file = test.rows->current->parts[0].file->number;
+        if (test.rows->current->n_runs > 1 || test.interrupted_bytes == 0) {
+            continue;
+        }
+        n_interrupted++;
         (void)merge(true);
-        assert_in_range(model_partly_compacted_bytes(&test), 0, listed_bytes() / 4);
-        /* A nearly full disk may have no room to copy the whole files before it. */
-        assert_true(!is_unfinished || test.rows->current->parts[0].file->number == first_file);
-        n_unfinished += is_unfinished;
+        assert_int_equal(model_partly_compacted_bytes(&test), test.interrupted_bytes);
+
+        /* No tombstone lies in the rest of the file, but the compaction ends next to it. */
+        for (unsigned at = 0; at < 20 + n_appended; at++) {
+            remove_row(at);
+        }
+        flush();
+        (void)merge(true);
+        assert_int_equal(model_partly_compacted_bytes(&test), 0);
+        assert_int_equal(test.rows->current->n_parts, 1);
+        assert_int_equal(test.rows->current->parts[0].file->sstable.meta.rows, 1);
     }
-    assert_true(n_unfinished > 0);
+    assert_true(n_interrupted > 0);
 }
 
 TEST_WITH(a_value_that_shrinks_and_grows_has_nothing_merged, setup, teardown) {
