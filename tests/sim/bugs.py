@@ -6,9 +6,8 @@
     bugs.py apply NAME ROOT FILE OUT   writes one of these files with the bug in it to OUT
     bugs.py table ROOT BUILD [NAME ...]   builds and runs them, all or some, and prints a table;
                                     `unit/` stands for those that unit tests find.
-                                    LIMIT_S in the environment: seconds of processor time for each
-                                    that the simulator has to find (240, which are two minutes on
-                                    two cores that have nothing else to do)
+                                    SEEDS in the environment: how many seeds the simulator tries
+                                    for each mutant that has no test of its own (30)
 
 A bug replaces a piece of text that must occur exactly once: when the code moves on, the build of
 the bug fails and the table below has to follow.
@@ -25,10 +24,11 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-LIMIT_S = int(os.environ.get("LIMIT_S", "240"))
+# A limit on time would make the verdict depend on the speed of the machine.
+SEEDS = int(os.environ.get("SEEDS", "30"))
 # The simulator and the integration test runner enforce their own limits.
 UNIT_TIMEOUT_S = 1800
-# Only one seed in fifteen has both moves and splits, which is too few for the time limit.
+# Only one seed in fifteen has both moves and splits, which is too few for this search.
 SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 SWARM_OPTIONS["rounds-restart"] = ["--resets"]
 SWARM_OPTIONS["unfit-leader-stays"] = ["--liveness"]
@@ -187,7 +187,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    advance_clock(&context, entry->payload, batch.time_ms);\n"),
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
-        "node/router/router_deferred.c",
+        "scenario/expiry_is_exact_for_every_kind", "node/router/router_deferred.c",
         "overdue_ms != 0 && read->overdue_ms <= op->routing.read.first_run_ms;",
         "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
@@ -767,7 +767,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "event->index <= (is_published ? name->barrier : name->start)", "event->index == 0"),
     "outdated-reply-is-cached": (
         "a reply that an event has overtaken gets no invalidation",
-        "node/sessions/tracking/invalidator.c",
+        "scenario/tracking_invalidation_follows_an_outdated", "node/sessions/tracking/invalidator.c",
         "key == NULL || index < key->changed_index", "key == NULL"),
     "silent-feed-is-trusted": (
         "client caches stay valid while their node gets no events",
@@ -1062,7 +1062,7 @@ def command_of(name: str, root: str, build: str) -> list[str]:
     program = os.path.join(build, "tests", "unit" if kind == "unit" else "sim", f"bug_{name}")
     if kind == "scenario":
         return [program, "--scenarios", word]
-    limits = ["--swarm", "--cpu", "--minutes", str(LIMIT_S / 60), "--no-shrink"]
+    limits = ["--swarm", "--seeds", str(SEEDS), "--minutes", "inf", "--no-shrink"]
     return [program, *limits, *SWARM_OPTIONS.get(name, [])] if kind == "sim" else [program]
 
 

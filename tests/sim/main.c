@@ -21,7 +21,7 @@ const char *__asan_default_options(void) {
 static void usage(FILE *to) {
     fputs("Usage: sim --seed N [--log] [--nodes N] [--clients N] [--shards N] [--seconds N]\n"
           "           [--without FAULT,FAULT...] [--shrink]\n"
-          "       sim --swarm [--minutes M [--cpu]] [--jobs N] [--first SEED] [--seeds N]\n"
+          "       sim --swarm [--minutes M] [--jobs N] [--first SEED] [--seeds N]\n"
           "           [--no-shrink]\n"
           "       sim --list FILE\n"
           "       sim --scenarios [WORD] [--log]\n"
@@ -40,7 +40,6 @@ static void usage(FILE *to) {
           "  --resets      reset replicas, except by a restore, and elect them, instead of those "
           "faults\n"
           "  --liveness    give a minority lasting faults, and require the others to serve\n"
-          "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name,\n"
           "                or in the file of that name, such as splits.c\n"
@@ -124,8 +123,6 @@ int main(int argc, char **argv) {
             wanted.has_triggers = true;
         } else if (strcmp(name, "--rot") == 0) {
             wanted.has_rot = true;
-        } else if (strcmp(name, "--cpu") == 0) {
-            swarm.cpu_minutes = true;
         } else if (strcmp(name, "--swarm") == 0) {
             is_swarm = true;
         } else if (strcmp(name, "--help") == 0) {

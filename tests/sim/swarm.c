@@ -155,13 +155,6 @@ static double now_s(void) {
     return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
-static double cpu_s(void) {
-    struct rusage usage;
-    (void)getrusage(RUSAGE_CHILDREN, &usage);
-    return (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
-           (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
-}
-
 void swarm_format_command(char *text, size_t size, uint64_t seed, const struct run_limits *limits) {
     size_t n = (size_t)snprintf(text, size, "--seed %" PRIu64, seed);
     if (limits->nodes > 0) {
@@ -417,8 +410,7 @@ int swarm_run(const struct swarm_options *options) {
     uint64_t next = options->first_seed;
     uint64_t failed_seed = 0;
     for (;;) {
-        double spent_s = options->cpu_minutes ? cpu_s() : now_s() - begun;
-        bool more = failed_seed == 0 && spent_s < options->minutes * 60 &&
+        bool more = failed_seed == 0 && now_s() - begun < options->minutes * 60 &&
                     (options->n_seeds == 0 || next < options->first_seed + options->n_seeds);
         if (more && n_jobs < most) {
             jobs[n_jobs++] = job_start(next++, &options->limits);

@@ -7,7 +7,6 @@
 
 struct swarm_options {
     double minutes;
-    bool cpu_minutes; /* `minutes` counts CPU time instead of elapsed time. */
     unsigned jobs;    /* 0: one per core */
     uint64_t n_seeds; /* 0 runs until the time limit */
     uint64_t first_seed;
