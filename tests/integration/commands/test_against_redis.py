@@ -109,8 +109,12 @@ class Round:
             picks = [(f, c) for f, c in picks if f.name not in ("keys", "scan")]
             replies = self.run(["multi"], *(each for _, each in picks), ["exec"])[-1]
         elif form.writes and not self.dice.randrange(3):
-            replies = self.run(["watch", self.speller.word("key", "")], command)[1:]
-            is_alike = differences.affects_watch_alike(command)
+            key = self.speller.word("key", "")
+            before_ms = self.ask("pexpiretime", key)
+            replies = self.run(["watch", key], command)[1:]
+            is_repeat = command[1:2] == [key] and differences.repeats_expiry(
+                command, replies[0], before_ms, self.ask("pexpiretime", key))
+            is_alike = differences.affects_watch_alike(command) and not is_repeat
             self.run(["multi"], ["incr", "commits"], ["exec" if is_alike else "discard"])
         else:
             replies = self.run(command)

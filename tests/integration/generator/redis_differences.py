@@ -71,6 +71,16 @@ def affects_watch_alike(command: Command) -> bool:
                               "xgroup", "xreadgroup", "xsetid")
 
 
+def repeats_expiry(command: Command, reply: Any, before_ms: int, after_ms: int) -> bool:
+    """Whether the command set the expiry time that its key already had. In Redis, that affects
+    WATCH; docs/commands.md lists the difference."""
+    if command[0] == "getex":
+        has_set = isinstance(reply, bytes) and command[-2] in ("EXAT", "PXAT")
+    else:
+        has_set = command[0] in ("expireat", "pexpireat") and reply == 1
+    return has_set and before_ms == after_ms > 0
+
+
 def stream_info(reply: Any) -> Any:
     if isinstance(reply, list):
         return [stream_info(each) for each in reply]
