@@ -767,7 +767,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "event->index <= (is_published ? name->barrier : name->start)", "event->index == 0"),
     "outdated-reply-is-cached": (
         "a reply that an event has overtaken gets no invalidation",
-        "scenario/tracking_invalidation_follows_an_outdated", "node/sessions/tracking/invalidator.c",
+        "scenario/tracking_invalidation_follows_an_outdated",
+        "node/sessions/tracking/invalidator.c",
         "key == NULL || index < key->changed_index", "key == NULL"),
     "silent-feed-is-trusted": (
         "client caches stay valid while their node gets no events",
