@@ -159,6 +159,8 @@ uint64_t config_usable_memory(const struct config *config);
 /* These return the limits for queued calls of scripts, and for the cache of large results. */
 uint64_t config_script_queue_bytes(const struct config *config);
 uint64_t config_large_result_bytes(const struct config *config);
+/* Returns how many requests may copy large values at once: see node/worker/value_slots.h. */
+unsigned config_value_slots(const struct config *config);
 /* Returns the sum of the limits of all caches and queues that other nodes can fill. */
 uint64_t config_cluster_bytes(const struct config *config);
 /* Returns the memory that the node and its script processes can use together. */

@@ -65,6 +65,13 @@ uint64_t config_large_result_bytes(const struct config *config) {
     return lower(config_usable_memory(config) / 6, THRESHOLD(LARGE_RESULTS_BYTES));
 }
 
+/* Each slot covers two values, and the slots get a third of a budget. A node has at least two slots
+ * even if they exceed that, so that one shard cannot delay the others. */
+unsigned config_value_slots(const struct config *config) {
+    uint64_t count = config_budget_bytes(config) / 3 / (2 * config->max_value);
+    return (unsigned)lower(higher(count, 2), LIMIT_SHARDS);
+}
+
 /* Idempotency sessions get half of a budget. Only gateways without a replica need large results. */
 uint64_t config_cluster_bytes(const struct config *config) {
     uint64_t n_peers = config->n_nodes > 0 ? config->n_nodes - 1 : 0;

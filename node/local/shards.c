@@ -183,10 +183,10 @@ static enum error_code open_workers(struct shards *shards, const struct machine_
     struct shard_set with_files = {0};
     bool are_many = config->shards > LIMIT_FEW_SHARDS;
     enum error_code code = are_many ? shards_find_files(shards, &with_files, error) : ERROR_NONE;
-    return code != ERROR_NONE
-               ? code
-               : workers_open(&shards->workers, shards->local->loop, config->workers, options,
-                              config->shards, are_many ? &with_files : NULL, error);
+    return code != ERROR_NONE ? code
+                              : workers_open(&shards->workers, shards->local->loop, config->workers,
+                                             config_value_slots(config), options, config->shards,
+                                             are_many ? &with_files : NULL, error);
 }
 
 /* Filters are freed only with their files. Each shard is therefore guaranteed a quarter of its

@@ -144,9 +144,9 @@ void machine_set_read_time(struct machine *machine, uint64_t now_ms);
  * now on. The offset is not replicated, and no command sees it. */
 void machine_set_wall_offset(struct machine *machine, int64_t offset_ms);
 
-/* Runs read commands against one consistent view until their results reach MACHINE_READ_BYTES. Sets
- * *n_done to the number executed, which is at least one. The caller owns the results, including
- * error results. Returns an error only if nothing could be read. */
+/* Runs read commands against one consistent view until their results reach machine_read_bytes().
+ * Sets *n_done to the number executed, which is at least one. The caller owns the results,
+ * including error results. Returns an error only if nothing could be read. */
 enum error_code machine_read(struct machine *machine, const struct command *commands, unsigned n,
                              struct result *results, unsigned *n_done, struct error *error);
 

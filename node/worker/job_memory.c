@@ -1,6 +1,7 @@
 #include "node/worker/job_memory.h"
 
 #include "node/worker/worker.h"
+#include "os/clock.h"
 
 enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_bytes) {
     uint64_t bytes = memory_permit_stranded_bytes(permit);
@@ -67,7 +68,26 @@ static uint64_t stranded_bytes_max(const struct job *job, uint64_t index, bool i
     return memory->budget_bytes / 2 + (needs_budget ? 0 : memory->budget_bytes);
 }
 
-static void wait_for_permit(struct memory_permit *permit, const struct job *job) {
+static void take_value_slot(const struct job_memory *memory, struct job *job) {
+    if (!value_slots_try(memory->value_slots)) {
+        worker_set_blocked(job, true);
+        value_slots_wait(memory->value_slots, job->shard);
+        worker_set_blocked(job, false);
+    }
+    job->work.has_value_slot = true;
+}
+
+static void return_value_slot(struct machine_work *work) {
+    const struct job_memory *memory = work->permit_data;
+    if (work->has_value_slot) {
+        value_slots_return(memory->value_slots);
+        work->has_value_slot = false;
+    }
+}
+
+/* The job returns its slot first, because the holder of the permit may need one. */
+static void wait_for_permit(struct memory_permit *permit, struct job *job) {
+    return_value_slot(&job->work);
     if (!memory_permit_try(permit, job->shard, false)) {
         worker_set_blocked(job, true);
         memory_permit_wait(permit, job->shard);
@@ -75,13 +95,37 @@ static void wait_for_permit(struct memory_permit *permit, const struct job *job)
     }
 }
 
+static void acquire_value_slot(struct machine_work *work) {
+    struct job *job = LIST_ENTRY(work, struct job, work);
+    struct job_memory *memory = work->permit_data;
+    uint64_t began_ms = clock_coarse_ms();
+    take_value_slot(memory, job);
+    if (job->kind == JOB_APPLY && value_slots_has_many_parked(memory->value_slots) &&
+        memory_permit_holder(memory->permit) != job->shard) {
+        return_value_slot(work);
+        worker_set_blocked(job, true);
+        memory_permit_wait_in_order(memory->permit, job->shard);
+        worker_set_blocked(job, false);
+        take_value_slot(memory, job);
+    }
+    memory->waited_ms += clock_coarse_ms() - began_ms;
+}
+
 static bool acquire_permit(struct machine_work *work) {
-    const struct job *job = LIST_ENTRY(work, struct job, work);
+    struct job *job = LIST_ENTRY(work, struct job, work);
     const struct job_memory *memory = work->permit_data;
     if (job->kind == JOB_READ) {
         return memory_permit_try(memory->permit, job->shard, true);
     }
+    bool has_copies = work->has_value_slot;
+    if (has_copies) {
+        value_slots_set_parked(memory->value_slots, true);
+    }
     wait_for_permit(memory->permit, job);
+    if (has_copies) {
+        value_slots_set_parked(memory->value_slots, false);
+    }
+    /* This wait can last until the disk has room, so it must not make others need the permit. */
     if (!memory->is_overfilling && memory_permit_stranded_bytes(memory->permit) > 0) {
         worker_set_blocked(job, true);
         memory_permit_await_room(memory->permit, job->shard,
@@ -94,7 +138,7 @@ static bool acquire_permit(struct machine_work *work) {
 /* The shard stops between entries instead of waiting for room, because it has to retry its flush.
  */
 static bool may_overfill(struct machine_work *work, const struct machine_entry *entry) {
-    const struct job *job = LIST_ENTRY(work, struct job, work);
+    struct job *job = LIST_ENTRY(work, struct job, work);
     struct job_memory *memory = work->permit_data;
     const struct machine_state state = machine_state(*memory->machine);
     if (!state.lacks_space) {
@@ -111,11 +155,15 @@ static bool may_overfill(struct machine_work *work, const struct machine_entry *
 void job_memory_begin(struct job_memory *memory, struct job *job) {
     job->work.acquire_permit = acquire_permit;
     job->work.may_overfill = may_overfill;
+    job->work.acquire_value_slot = acquire_value_slot;
+    job->work.return_value_slot = return_value_slot;
     job->work.permit_data = memory;
 }
 
 /* The rows are counted before the permit passes on, so that its next holder sees them. */
-void job_memory_end(const struct job_memory *memory, const struct job *job) {
+void job_memory_end(const struct job_memory *memory, struct job *job) {
+    return_value_slot(&job->work); /* A job can also copy values outside its requests. */
+    job->work.acquire_value_slot = NULL;
     bool is_holder = memory_permit_holder(memory->permit) == job->shard;
     if (job->kind == JOB_END_FLUSH && !job->has_halted &&
         (is_holder || memory_permit_is_stranded(memory->permit, job->shard))) {

@@ -20,6 +20,7 @@
 
 #include "node/worker/jobs.h"
 #include "node/worker/memory_permit.h"
+#include "node/worker/value_slots.h"
 
 enum stranding { STRANDING_TOLERATED, STRANDING_NO_GROWTH, STRANDING_ONLY_CLEARS };
 
@@ -27,14 +28,16 @@ enum stranding stranding_of(const struct memory_permit *permit, uint64_t budget_
 /* Whether a write is a clear, or an administrative command that adds no data. */
 bool stranding_exempts(struct slice command);
 
-/* The caller sets the first three fields, and keeps the struct until the job has ended. */
+/* The caller sets the first four fields, and keeps the struct until the job has ended. */
 struct job_memory {
     struct memory_permit *permit;
+    struct value_slots *value_slots;
     struct machine *const *machine;
     uint64_t budget_bytes;
+    uint64_t waited_ms;  /* for value slots; other projects cause this part of the job's duration */
     bool is_overfilling; /* The job has the permit, and the limit was checked before its entry. */
 };
 
 /* The thread that runs a job calls these before and after it. */
 void job_memory_begin(struct job_memory *memory, struct job *job);
-void job_memory_end(const struct job_memory *memory, const struct job *job);
+void job_memory_end(const struct job_memory *memory, struct job *job);

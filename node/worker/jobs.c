@@ -229,7 +229,7 @@ static void run_read(struct job *job, struct machine *machine) {
     machine_allow_pauses(machine, true);
     machine_expect_reads(machine, job->reads.count);
     while (job->reads.n_done < job->reads.count && !job->reads.behind &&
-           bytes < THRESHOLD(MACHINE_READ_BYTES)) {
+           bytes < machine_read_bytes(&job->work)) {
         bytes += read_some(job, machine);
     }
     machine_allow_pauses(machine, false);

@@ -42,6 +42,7 @@ struct memory_permit {
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
     atomic_bool leads[LIMIT_SHARDS];
+    atomic_bool waits_in_order[LIMIT_SHARDS];
     pthread_cond_t *wake[LIMIT_SHARDS];      /* NULL unless a thread is waiting */
     _Atomic uint64_t stranded[LIMIT_SHARDS]; /* changes only under the mutex, like the total */
     _Atomic uint64_t stranded_total;
@@ -117,8 +118,8 @@ static void set_state(struct memory_permit *permit, enum permit_state state, uns
 
 static unsigned next_place(const struct memory_permit *permit) {
     for (const struct list_node *at = permit->line.next; at != &permit->line; at = at->next) {
-        unsigned place = (unsigned)(at - permit->places);
-        if (permit->leads[place / PURPOSES] && permit->wake[place / PURPOSES] != NULL) {
+        unsigned place = (unsigned)(at - permit->places), shard = place / PURPOSES;
+        if (permit->leads[shard] && permit->wake[shard] != NULL && !permit->waits_in_order[shard]) {
             return place;
         }
     }
@@ -192,6 +193,12 @@ void memory_permit_wait(struct memory_permit *permit, unsigned shard) {
     pthread_mutex_unlock(&permit->mutex);
     pthread_cond_destroy(&wake);
     trim_after_handover(permit);
+}
+
+void memory_permit_wait_in_order(struct memory_permit *permit, unsigned shard) {
+    permit->waits_in_order[shard] = true;
+    memory_permit_wait(permit, shard);
+    permit->waits_in_order[shard] = false;
 }
 
 void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool has_rows) {

@@ -3,7 +3,8 @@
  * The budget of one request is a large part of a node's memory, and its cost is unknown until it
  * runs. Each shard may therefore use only a small amount freely. For more it needs the node's only
  * permit, which it keeps until it has flushed what it wrote. Shards get the permit in the order in
- * which they asked. The holder never waits for another shard, so they cannot deadlock.
+ * which they asked. The holder waits for other shards only to get a value slot (value_slots.h), and
+ * no job waits for the permit while it has a slot, so they cannot deadlock.
  *
  * A read that cannot get the permit gives up, so that the shard serves other requests, and runs
  * again when the permit is offered to its shard. A leader likewise reserves the permit before it
@@ -37,6 +38,8 @@ bool memory_permit_try(struct memory_permit *permit, unsigned shard, bool is_rea
 bool memory_permit_reserve(struct memory_permit *permit, unsigned shard, bool is_script);
 /* Blocks until the shard has the permit. */
 void memory_permit_wait(struct memory_permit *permit, unsigned shard);
+/* Does the same without a leader's priority, for waits that could otherwise starve followers. */
+void memory_permit_wait_in_order(struct memory_permit *permit, unsigned shard);
 /* Called after each job of the holder. Passes the permit on, unless it `has_rows` to flush. */
 void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool has_rows);
 /* Passes on a permit that its holder does not use: the request may have been canceled, or the

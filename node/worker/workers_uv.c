@@ -75,6 +75,7 @@ struct workers {
     struct pool_queue pool_queues[POOL_QUEUES];
     struct throttle throttle; /* of POOL_FLUSHES */
     struct memory_permit *permit;
+    struct value_slots *value_slots;
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -186,7 +187,9 @@ static struct worker *worker_of(const struct workers *workers, unsigned shard) {
 }
 
 unsigned workers_long_steps(const struct workers *workers, unsigned shard) {
-    uint64_t now_ms = memory_permit_is_delaying(workers->permit, shard) ? clock_coarse_ms() : 0;
+    bool is_delayed = memory_permit_is_delaying(workers->permit, shard) ||
+                      value_slots_is_delaying(workers->value_slots, shard);
+    uint64_t now_ms = is_delayed ? clock_coarse_ms() : 0;
     return worker_long_steps(worker_of(workers, shard), shard) +
            (unsigned)(now_ms / WORKER_LONG_STEP_MS);
 }
@@ -271,6 +274,7 @@ static void run_job(void *data, struct job *job) {
     }
     uint64_t began_ms = clock_coarse_ms();
     struct job_memory memory = {.permit = workers->permit,
+                                .value_slots = workers->value_slots,
                                 .machine = &workers->machines[job->shard],
                                 .budget_bytes = workers->options[job->shard].budget_bytes};
     job_memory_begin(&memory, job);
@@ -279,8 +283,8 @@ static void run_job(void *data, struct job *job) {
     run_on_thread(workers, job);
     job_memory_end(&memory, job);
     report_if_slow(job, began_ms);
-    if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
-        measure_extra_work(job, clock_coarse_ms() - began_ms);
+    if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms + memory.waited_ms) {
+        measure_extra_work(job, clock_coarse_ms() - began_ms - memory.waited_ms);
     }
     const struct extra_work *long_read = find_long_read(job);
     if (long_read != NULL) {
@@ -301,6 +305,7 @@ static void free_all(struct workers *workers) {
         mem_free(workers->jobs[i].corruption);
     }
     memory_permit_free(workers->permit);
+    value_slots_free(workers->value_slots);
     mem_free(workers->jobs);
     mem_free(workers->machines);
     mem_free(workers->ownerships);
@@ -437,10 +442,11 @@ void workers_halt_shard(struct workers *workers, unsigned shard, const char *rea
     workers->jobs[shard].corruption = mem_strdup(reason);
 }
 
-static struct workers *workers_new(unsigned n_workers) {
+static struct workers *workers_new(unsigned n_workers, unsigned n_value_slots) {
     struct workers *workers = mem_zalloc(1, sizeof *workers);
     workers->n_workers = n_workers;
     workers->permit = memory_permit_new();
+    workers->value_slots = value_slots_new(n_value_slots);
     workers->pool = mem_zalloc(n_workers, sizeof(struct worker *));
     workers->machines = mem_zalloc(LIMIT_SHARDS, sizeof *workers->machines);
     workers->ownerships = mem_alloc(LIMIT_SHARDS * sizeof *workers->ownerships);
@@ -450,9 +456,10 @@ static struct workers *workers_new(unsigned n_workers) {
 }
 
 enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_workers,
-                             const struct machine_options *options, unsigned n_shards,
-                             const struct shard_set *wanted, struct error *error) {
-    struct workers *workers = workers_new(n_workers);
+                             unsigned n_value_slots, const struct machine_options *options,
+                             unsigned n_shards, const struct shard_set *wanted,
+                             struct error *error) {
+    struct workers *workers = workers_new(n_workers, n_value_slots);
     *out = NULL;
     workers->drops_empty = wanted != NULL;
     for (unsigned i = 0; i < n_shards; i++) {

@@ -12,10 +12,11 @@ struct workers;
 /* Opens `n_shards` state machines and starts `n_workers` workers. The strings in `options` must
  * outlive the workers. If `wanted` is not NULL, only those shards are opened: others are created at
  * their first job, and JOB_REMOVE_REPLICA leaves neither a machine nor files. On error, *workers is
- * NULL and nothing stays open. */
+ * NULL and nothing stays open. See value_slots.h for `n_value_slots`. */
 enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_workers,
-                             const struct machine_options *options, unsigned n_shards,
-                             const struct shard_set *wanted, struct error *error);
+                             unsigned n_value_slots, const struct machine_options *options,
+                             unsigned n_shards, const struct shard_set *wanted,
+                             struct error *error);
 
 /* Adds a shard that a split created. Unless `opens` is set, its machine is created at its first
  * job. */
@@ -56,7 +57,7 @@ bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_scr
 bool workers_permit_is_reserved(const struct workers *workers, unsigned shard);
 enum stranding workers_stranding(const struct workers *workers, unsigned shard);
 unsigned workers_share_shift(const struct workers *workers);
-/* See worker_long_steps(). It also advances while an entry waits for that permit. */
+/* See worker_long_steps(). It also advances during waits for that permit or for a value slot. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);
 
 /* Stops throttling the submitted flushes, because an operation is waiting for one. */

@@ -56,6 +56,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "bool rewrites_oldest = is_oldest_run_dense(version, is_idle);",
         "bool rewrites_oldest = is_oldest_run_dense(version, is_idle) ||\n"
         "    (is_idle && !run_part_is_whole(&version->parts[version->n_parts - 1]));"),
+    "copies-wait-in-all-shards": (
+        "every shard may copy large values and then wait for the memory permit",
+        "unit/parked_jobs", "node/worker/value_slots.c",
+        "return slots->n_parked >= (int)slots->count;", "return slots->n_parked < 0;"),
+    "copying-leaders-starve-followers": (
+        "a leader that takes the memory permit before it copies a value overtakes parked followers",
+        "unit/parked_jobs", "node/worker/memory_permit.c",
+        "permit->waits_in_order[shard] = true;", "permit->waits_in_order[shard] = false;"),
     "corruption-as-no-memory": (
         "a corrupt page that makes SQLite run out of memory stops the node",
         "unit/page_sweeps", "node/lsm/file/database.c",

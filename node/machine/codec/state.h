@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "base/threshold.h"
 #include "node/lsm/row/work_meter.h"
 #include "node/machine/codec/command.h"
 
@@ -16,7 +17,7 @@ enum {
     MACHINE_LEVEL_MAX = MACHINE_LEVEL_8
 };
 enum { MACHINE_PURGE_STEP = 4096 };
-/* machine_read() stops once its results reach this size. The last result may exceed it. */
+/* The highest value of machine_read_bytes(). The last result of a batch may exceed the limit. */
 #define MACHINE_READ_BYTES (8 * MIB)
 /* A step also ends once it has removed this many bytes, so that no batch takes seconds. */
 #define MACHINE_PURGE_BYTES (64 * MIB)
@@ -115,6 +116,12 @@ struct machine_work {
     /* Unless NULL, this is called before machine_apply_until_full() stops at an entry. It may wait,
      * and returns true if the entry is to be applied anyway. */
     bool (*may_overfill)(struct machine_work *work, const struct machine_entry *entry);
+    /* Unless NULL, the first is called before a request without a slot copies a value larger than
+     * `unreserved_bytes`, and may wait. The second is called when a request with a slot ends. Both
+     * update `has_value_slot`. See node/worker/value_slots.h. */
+    void (*acquire_value_slot)(struct machine_work *work);
+    void (*return_value_slot)(struct machine_work *work);
+    bool has_value_slot;
     void *permit_data;
     uint64_t unreserved_bytes;
     /* The entry that is being applied, and its operation (from 1; 0 between operations). Other
@@ -122,6 +129,14 @@ struct machine_work {
     _Atomic uint64_t index;
     _Atomic uint32_t operation;
 };
+
+/* Returns the size of the results at which a batch of reads ends. A job can wait for a value slot
+ * with its earlier results, so its shard's share limits them too. Accepts NULL. */
+static inline uint64_t machine_read_bytes(const struct machine_work *work) {
+    uint64_t share_bytes = work != NULL ? work->unreserved_bytes : 0;
+    uint64_t most = THRESHOLD(MACHINE_READ_BYTES);
+    return share_bytes > 0 && share_bytes < most ? share_bytes : most;
+}
 
 static inline bool expiry_is_exact(const struct machine_state *state) {
     return state->level >= MACHINE_LEVEL_4;

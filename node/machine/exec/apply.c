@@ -74,6 +74,10 @@ static inline void end_request(struct operation_context *context, const struct c
         record_extra_work(context, command, units);
     }
     keyspace_end_request(context->keyspace);
+    struct machine_work *work = context->keyspace->work;
+    if (work != NULL && work->has_value_slot) {
+        work->return_value_slot(work);
+    }
 }
 
 /* ---- writes ---- */
@@ -448,7 +452,8 @@ enum error_code executor_read(struct executor *executor, const struct command *c
     if (context.catalog->state.level >= MACHINE_LEVEL_6) {
         context.budget_bytes = executor->read_budget_bytes;
     }
-    while (i < n && context.code == ERROR_NONE && bytes < THRESHOLD(MACHINE_READ_BYTES) &&
+    const uint64_t max_bytes = machine_read_bytes(keyspace->work);
+    while (i < n && context.code == ERROR_NONE && bytes < max_bytes &&
            context.catalog->overdue_ms == 0) {
         if (i % PREFETCH_COMMANDS == 0) {
             const struct project *projects[PREFETCH_COMMANDS];

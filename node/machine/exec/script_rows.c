@@ -72,6 +72,7 @@ void read_script_rows(struct operation *op) {
         if (out->size > rows_at && out->size + value.size > ROWS_BYTES) {
             break;
         }
+        keyspace_take_value_slot(op->context->keyspace, out->size + value.size);
         script_row_encode(out, &row);
     }
     buffer_free(&value);

@@ -81,6 +81,8 @@ struct key keyspace_get(struct operation *op, struct slice name, struct buffer *
  * only `examined_bytes` of it. The slice is valid until the next lookup, and empty after a failure.
  */
 struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t examined_bytes);
+/* Makes room for a value that the budget does not count yet. This can wait for other shards. */
+void keyspace_reserve_value(const struct operation *op, struct buffer *value, size_t size);
 /* Charges for a computation on strings, outside a batch, and lets other requests run in between.
  * Returns false once the command has failed for any reason. */
 bool keyspace_charge_string_work(struct operation *op, uint64_t units);

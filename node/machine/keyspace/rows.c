@@ -97,6 +97,7 @@ static inline void set_key_metadata(struct key *key, const struct row *row) {
 static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
                                   struct slice name, struct memtable_row *cached,
                                   struct buffer *value, struct error *error) {
+    keyspace_take_value_slot(keyspace, cached->row.size);
     keyspace_count_work(keyspace, 0, cached->row.size);
     if (cached->has_value) {
         buffer_append_slice(value, memtable_row_value(cached));

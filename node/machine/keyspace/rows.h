@@ -102,6 +102,15 @@ static inline void keyspace_end_request(struct keyspace *keyspace) {
     }
 }
 
+/* Must be called before a request copies a value of this size. It can wait for other shards. */
+static inline void keyspace_take_value_slot(struct keyspace *keyspace, uint64_t size) {
+    struct machine_work *work = keyspace->work;
+    if (work != NULL && size > work->unreserved_bytes && !work->has_value_slot &&
+        work->acquire_value_slot != NULL) {
+        work->acquire_value_slot(work);
+    }
+}
+
 /* Counts work toward the current job. */
 static inline void keyspace_meter_work(struct keyspace *keyspace, uint64_t us) {
     work_meter_add(keyspace->work != NULL ? &keyspace->work->meter : NULL, us);

@@ -131,6 +131,11 @@ struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t
     return value;
 }
 
+void keyspace_reserve_value(const struct operation *op, struct buffer *value, size_t size) {
+    keyspace_take_value_slot(op->context->keyspace, size);
+    buffer_reserve(value, size);
+}
+
 bool keyspace_charge_string_work(struct operation *op, uint64_t units) {
     struct keyspace *keyspace = op->context->keyspace;
     ASSERT(op->batch == NULL);

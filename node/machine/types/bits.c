@@ -168,7 +168,7 @@ void apply_bitop(struct operation *op) {
         return;
     }
     struct buffer value = {0}, source = {0};
-    buffer_reserve(&value, (size_t)size);
+    keyspace_reserve_value(op, &value, (size_t)size);
     keyspace_discount_bitmaps(op, true);
     if (bitop != BITOP_NOT) {
         (void)keyspace_get(op, next_arg(op), &value);

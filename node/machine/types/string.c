@@ -127,6 +127,7 @@ void read_getrange(struct operation *op) {
         size_t length = (size_t)(to - from) + 1;
         struct slice value = keyspace_view(op, &key, length);
         if (value.size > 0) {
+            keyspace_reserve_value(op, &op->result->data, length);
             buffer_append(&op->result->data, value.data + from, length);
         }
     }

@@ -37,6 +37,19 @@ def known_requests(setup):
     ]
 
 
+def copying_requests(setup):
+    """Each of these copies stored values without the memory permit."""
+    return [
+        Request("string-huge", ("BITOP AND d k k",)),
+        # A write that purges an expired key cannot be postponed, so it waits with its copies.
+        Request("string-huge", ("SET d x PX 1", "GETBIT k 0", "BITOP AND d k k")),
+        # A job that waits to copy a large value keeps the results of its earlier reads.
+        Request("string-huge", (f"GETRANGE k 0 {setup.max_value // 16}",) * 7 + ("GET k",)),
+        # The first volley creates the values, and the second one loads them.
+        Request("string", (f"SETBIT b# {8 * setup.max_value - 1} 1",), 2, "multi"),
+    ]
+
+
 def crowded_requests(setup):
     """Each of these makes a node hold a large value for every project."""
     # A command cannot contain spaces. The search keeps a sandbox busy for a while.
@@ -49,6 +62,7 @@ def crowded_requests(setup):
         Request("string-huge", ("GET k",), 2),
         Request("string-huge", ("GETEX k PERSIST",), 1, "once"),
         Request("string-huge", ("COPY k c# REPLACE",)),
+        *copying_requests(setup),
     ]
 
 

@@ -33,6 +33,7 @@ class Setup:
     n_shards: int = 2
     max_memory: int | None = 512 << 20  # None selects the default
     limit: int = 768 << 20  # of the process
+    n_workers: int = 2
     max_cpu_s: int = 0  # for one operation on one node; 0 disables the check
 
     @property
@@ -96,6 +97,7 @@ class Target:
             shards=self.setup.n_shards,
             replicas=3 if self.setup.n_nodes > 3 else 0,
             max_value=self.setup.max_value,
+            workers=self.setup.n_workers,
             request_timeout_ms=2000 * STALL_S,  # A slow machine must not make a pop uncertain.
             login_failures=0,
             **({"max_memory": self.setup.max_memory} if self.setup.max_memory else {}),

@@ -9,7 +9,7 @@ import time
 from generator.campaign import Campaign
 from generator.datasets import make_datasets
 from generator.request import Request
-from generator.surge import Surge, crowded_requests, known_requests
+from generator.surge import Surge, copying_requests, crowded_requests, known_requests
 from generator.target import Setup, Target
 from harness.case import ClusterTest, big, long
 from harness.cluster import SEED, Options
@@ -79,13 +79,22 @@ class RequestSurgeTest(ClusterTest):
         results = self.start_surge(self.start_target(setup)).run(request, disk_hangs=True)
         self.assertIn("OK", results)
 
+    @long
+    def test_many_workers_copy_large_values(self):
+        setup = Setup(
+            n_shards=16, n_workers=16, max_memory=256 << 20, limit=512 << 20
+        )
+        surge = self.start_surge(self.start_target(setup))
+        for request in copying_requests(setup):
+            self.assertIn("OK", surge.run(request))
+
     @big
     def test_soak_crowded_shards(self):
         self.crowd(Setup(n_shards=8), projects_per_shard=5)
 
     @big
     def test_soak_crowded_node(self):
-        self.crowd(Setup(n_shards=32), projects_per_shard=1)
+        self.crowd(Setup(n_shards=32, n_workers=8), projects_per_shard=1)
 
     @big
     def test_soak_explicit(self):

@@ -18,7 +18,7 @@ static void open_workers(void) {
     begin_machine();
     f.options.rows_bytes = ROWS_BYTES;
     EXPECT(uv_loop_init(&loop) == 0);
-    EXPECT(workers_open(&workers, &loop, 1, &f.options, 1, NULL, &f.error) == ERROR_NONE);
+    EXPECT(workers_open(&workers, &loop, 1, 1, &f.options, 1, NULL, &f.error) == ERROR_NONE);
 }
 
 static void closed(void *data) {

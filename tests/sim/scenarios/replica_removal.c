@@ -43,7 +43,7 @@ static void remove_replica(void *data) {
     shard_set_add(&with_files, 0);
     begin_machine();
     EXPECT(uv_loop_init(&loop) == 0);
-    EXPECT(workers_open(&workers, &loop, 1, &f.options, 1, &with_files, &f.error) == ERROR_NONE);
+    EXPECT(workers_open(&workers, &loop, 1, 1, &f.options, 1, &with_files, &f.error) == ERROR_NONE);
     process_current()->die_after_ios = *(const uint64_t *)data;
     struct job *job = job_new(JOB_REMOVE_REPLICA, 0, note_done, &is_done);
     workers_submit(workers, job);

@@ -45,9 +45,11 @@ static enum error_code read_large(struct executor *executor, uint64_t large, str
     struct memtable_row *stored;
     enum error_code code =
         lsm_get(executor->keyspace->lsm, large_result_key(&large, key), false, &stored, error);
-    return code == ERROR_NONE && stored != NULL
-               ? lsm_get_value(executor->keyspace->lsm, &stored, encoded, error)
-               : code;
+    if (code != ERROR_NONE || stored == NULL) {
+        return code;
+    }
+    keyspace_take_value_slot(executor->keyspace, stored->row.size);
+    return lsm_get_value(executor->keyspace->lsm, &stored, encoded, error);
 }
 
 enum error_code once_load_result(struct executor *executor, const struct once_session *session,

@@ -26,7 +26,7 @@ static int setup(void **state) {
     reading->machine.options.filter_bytes = 64 * MIB;
     assert_int_equal(uv_loop_init(&reading->loop), 0);
     enum error_code code =
-        workers_open(&reading->workers, &reading->loop, 1, &reading->machine.options, 1, NULL,
+        workers_open(&reading->workers, &reading->loop, 1, 1, &reading->machine.options, 1, NULL,
                      &reading->machine.error);
     assert_int_equal(code, ERROR_NONE);
     *state = reading;
