@@ -85,47 +85,56 @@ static void return_value_slot(struct machine_work *work) {
     }
 }
 
-/* The job returns its slot first, because the holder of the permit may need one. */
-static void wait_for_permit(struct memory_permit *permit, struct job *job) {
+/* The job returns its slot first, so that other shards can keep copying values while it waits. */
+static void wait_for_permit(struct job_memory *memory, struct job *job) {
     return_value_slot(&job->work);
-    if (!memory_permit_try(permit, job->shard, false)) {
+    if (!memory_permit_try(memory->permit, job->shard, false)) {
         worker_set_blocked(job, true);
-        memory_permit_wait(permit, job->shard);
+        memory_permit_wait(memory->permit, job->shard);
         worker_set_blocked(job, false);
     }
+    memory->has_permit = true;
 }
 
+/* A job with the permit needs no slot, because the node's memory covers one whole request. */
 static void acquire_value_slot(struct machine_work *work) {
     struct job *job = LIST_ENTRY(work, struct job, work);
     struct job_memory *memory = work->permit_data;
+    if (memory->has_permit) {
+        return;
+    }
     uint64_t began_ms = clock_coarse_ms();
     take_value_slot(memory, job);
-    if (job->kind == JOB_APPLY && value_slots_has_many_parked(memory->value_slots) &&
-        memory_permit_holder(memory->permit) != job->shard) {
+    if (job->kind == JOB_APPLY && value_slots_has_many_parked(memory->value_slots)) {
         return_value_slot(work);
         worker_set_blocked(job, true);
         memory_permit_wait_in_order(memory->permit, job->shard);
         worker_set_blocked(job, false);
-        take_value_slot(memory, job);
+        memory->has_permit = true;
     }
     memory->waited_ms += clock_coarse_ms() - began_ms;
 }
 
 static bool acquire_permit(struct machine_work *work) {
     struct job *job = LIST_ENTRY(work, struct job, work);
-    const struct job_memory *memory = work->permit_data;
+    struct job_memory *memory = work->permit_data;
     if (job->kind == JOB_READ) {
-        return memory_permit_try(memory->permit, job->shard, true);
+        memory->has_permit = memory_permit_try(memory->permit, job->shard, true);
+        if (memory->has_permit) {
+            return_value_slot(work);
+        }
+        return memory->has_permit;
     }
     bool has_copies = work->has_value_slot;
     if (has_copies) {
         value_slots_set_parked(memory->value_slots, true);
     }
-    wait_for_permit(memory->permit, job);
+    wait_for_permit(memory, job);
+    /* The job stops counting as parked here, because the next wait lasts until the disk has room.
+     */
     if (has_copies) {
         value_slots_set_parked(memory->value_slots, false);
     }
-    /* This wait can last until the disk has room, so it must not make others need the permit. */
     if (!memory->is_overfilling && memory_permit_stranded_bytes(memory->permit) > 0) {
         worker_set_blocked(job, true);
         memory_permit_await_room(memory->permit, job->shard,
@@ -144,7 +153,7 @@ static bool may_overfill(struct machine_work *work, const struct machine_entry *
     if (!state.lacks_space) {
         return false;
     }
-    wait_for_permit(memory->permit, job);
+    wait_for_permit(memory, job);
     memory->is_overfilling = true;
     memory_permit_set_stranded(memory->permit, job->shard, state.stranded_bytes);
     return memory_permit_stranded_bytes(memory->permit) <=

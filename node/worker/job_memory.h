@@ -34,7 +34,8 @@ struct job_memory {
     struct value_slots *value_slots;
     struct machine *const *machine;
     uint64_t budget_bytes;
-    uint64_t waited_ms;  /* for value slots; other projects cause this part of the job's duration */
+    uint64_t waited_ms; /* for value slots; other projects cause this part of the job's duration */
+    bool has_permit;
     bool is_overfilling; /* The job has the permit, and the limit was checked before its entry. */
 };
 

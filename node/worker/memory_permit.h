@@ -3,8 +3,8 @@
  * The budget of one request is a large part of a node's memory, and its cost is unknown until it
  * runs. Each shard may therefore use only a small amount freely. For more it needs the node's only
  * permit, which it keeps until it has flushed what it wrote. Shards get the permit in the order in
- * which they asked. The holder waits for other shards only to get a value slot (value_slots.h), and
- * no job waits for the permit while it has a slot, so they cannot deadlock.
+ * which they asked. A job with the permit never waits for another shard, and no job waits for the
+ * permit while it has a value slot (value_slots.h), so they cannot deadlock.
  *
  * A read that cannot get the permit gives up, so that the shard serves other requests, and runs
  * again when the permit is offered to its shard. A leader likewise reserves the permit before it

@@ -5,7 +5,7 @@
  * hold two values of the largest size. A request takes a slot before it copies a value that exceeds
  * its shard's share of memory, and returns the slot when it ends.
  *
- * The holder of the permit may need a slot, so a request returns its slot before it waits for the
+ * A job with the permit needs no slot, and a request returns its slot before it waits for the
  * permit. It keeps its copies meanwhile, and counts as *parked*. While many requests are parked,
  * writes take the permit before they copy, so there are fewer than two parked requests per slot.
  * A request that then waits for room on a full disk (job_memory.h) is not counted.

@@ -117,8 +117,8 @@ struct machine_work {
      * and returns true if the entry is to be applied anyway. */
     bool (*may_overfill)(struct machine_work *work, const struct machine_entry *entry);
     /* Unless NULL, the first is called before a request without a slot copies a value larger than
-     * `unreserved_bytes`, and may wait. The second is called when a request with a slot ends. Both
-     * update `has_value_slot`. See node/worker/value_slots.h. */
+     * `unreserved_bytes`, and may wait. The second is called when a request with a slot ends. They
+     * maintain `has_value_slot`. See node/worker/value_slots.h. */
     void (*acquire_value_slot)(struct machine_work *work);
     void (*return_value_slot)(struct machine_work *work);
     bool has_value_slot;
@@ -130,12 +130,13 @@ struct machine_work {
     _Atomic uint32_t operation;
 };
 
-/* Returns the size of the results at which a batch of reads ends. A job can wait for a value slot
- * with its earlier results, so its shard's share limits them too. Accepts NULL. */
+/* Returns the size of the results at which a batch of reads ends, and also a job with several
+ * batches. A job can therefore wait for a value slot with almost twice as much, which must fit into
+ * its shard's share. Accepts NULL. */
 static inline uint64_t machine_read_bytes(const struct machine_work *work) {
-    uint64_t share_bytes = work != NULL ? work->unreserved_bytes : 0;
+    uint64_t half_share = work != NULL ? work->unreserved_bytes / 2 : 0;
     uint64_t most = THRESHOLD(MACHINE_READ_BYTES);
-    return share_bytes > 0 && share_bytes < most ? share_bytes : most;
+    return half_share > 0 && half_share < most ? half_share : most;
 }
 
 static inline bool expiry_is_exact(const struct machine_state *state) {

@@ -10,7 +10,7 @@ enum { SLOTS = 2, SHARDS = 3 * WORKER_THREADS_MAX, HOLDER = SHARDS };
 
 static struct memory_permit *permit;
 static struct value_slots *slots;
-static atomic_uint n_copied, n_finished;
+static atomic_uint n_copied, n_finished, n_needless_slots;
 static atomic_uint n_granted, order[SHARDS];
 
 /* A read only copies a value. An entry then needs the permit, and copies a second value. */
@@ -24,6 +24,7 @@ static void run(void *data, struct job *job) {
         (void)job->work.acquire_permit(&job->work);
         order[n_granted++] = job->shard;
         job->work.acquire_value_slot(&job->work);
+        n_needless_slots += job->work.has_value_slot;
     }
     job_memory_end(&memory, job);
     job_free(job);
@@ -77,6 +78,7 @@ TEST(entries_take_the_permit_first_while_others_wait_with_their_copies) {
     for (unsigned i = 0; i < SHARDS; i++) {
         assert_int_equal(order[i], i);
     }
+    assert_int_equal(n_needless_slots, 0);
     assert_int_equal(memory_permit_holder(permit), PERMIT_NO_HOLDER);
     worker_stop(worker);
     value_slots_free(slots);
