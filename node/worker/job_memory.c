@@ -130,8 +130,7 @@ static bool acquire_permit(struct machine_work *work) {
         value_slots_set_parked(memory->value_slots, true);
     }
     wait_for_permit(memory, job);
-    /* The job stops counting as parked here, because the next wait lasts until the disk has room.
-     */
+    /* The job no longer counts as parked, because the next wait lasts until the disk has room. */
     if (has_copies) {
         value_slots_set_parked(memory->value_slots, false);
     }
