@@ -85,6 +85,11 @@ static void return_value_slot(struct machine_work *work) {
     }
 }
 
+static bool is_value_slot_awaited(const struct machine_work *work) {
+    const struct job_memory *memory = work->permit_data;
+    return value_slots_has_waiters(memory->value_slots);
+}
+
 /* The job returns its slot first, so that other shards can keep copying values while it waits. */
 static void wait_for_permit(struct job_memory *memory, struct job *job) {
     return_value_slot(&job->work);
@@ -165,6 +170,7 @@ void job_memory_begin(struct job_memory *memory, struct job *job) {
     job->work.may_overfill = may_overfill;
     job->work.acquire_value_slot = acquire_value_slot;
     job->work.return_value_slot = return_value_slot;
+    job->work.is_value_slot_awaited = is_value_slot_awaited;
     job->work.permit_data = memory;
 }
 

@@ -23,6 +23,7 @@ struct value_slots {
     struct list_node waiters;    /* empty unless all slots are taken */
     _Atomic uint64_t granted_ms; /* when a slot last got a new holder */
     atomic_bool is_waiting[LIMIT_SHARDS];
+    atomic_uint n_waiters; /* changes only under the mutex */
     atomic_int n_parked;
 };
 
@@ -64,6 +65,7 @@ void value_slots_wait(struct value_slots *slots, unsigned shard) {
         struct waiter waiter;
         pthread_cond_init(&waiter.wake, NULL);
         list_push(&slots->waiters, &waiter.link);
+        slots->n_waiters++;
         slots->is_waiting[shard] = true;
         while (!list_empty(&waiter.link)) {
             pthread_cond_wait(&waiter.wake, &slots->mutex);
@@ -82,10 +84,15 @@ void value_slots_return(struct value_slots *slots) {
     } else {
         struct waiter *next = LIST_ENTRY(list_first(&slots->waiters), struct waiter, link);
         list_remove(&next->link);
+        slots->n_waiters--;
         slots->granted_ms = clock_coarse_ms();
         pthread_cond_signal(&next->wake);
     }
     pthread_mutex_unlock(&slots->mutex);
+}
+
+bool value_slots_has_waiters(const struct value_slots *slots) {
+    return slots->n_waiters > 0;
 }
 
 bool value_slots_is_delaying(const struct value_slots *slots, unsigned shard) {

@@ -60,6 +60,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "every shard may copy large values and then wait for the memory permit",
         "unit/parked_jobs", "node/worker/value_slots.c",
         "return slots->n_parked >= (int)slots->count;", "return slots->n_parked < 0;"),
+    "endless-turn": (
+        "a long transaction keeps its value slot while other shards wait",
+        "unit/value_turns", "node/machine/keyspace/strings.c",
+        "enum { TURN_PER_RELOAD = 4 };", "enum { TURN_PER_RELOAD = 4000 };"),
+    "copy-freed-in-use": (
+        "a transaction ends its turn with a value slot while a command uses the copy",
+        "unit/value_turns", "node/machine/keyspace/strings.c",
+        "        keyspace_take_value_slot(keyspace, copy->size);\n", ""),
     "copying-leaders-starve-followers": (
         "a leader that takes the memory permit before it copies a value overtakes parked followers",
         "unit/parked_jobs", "node/worker/memory_permit.c",

@@ -12,7 +12,7 @@ target_link_options(unit_test INTERFACE $<$<BOOL:${IKV_HAS_LLD}>:-fuse-ld=lld>)
 # scripts/test runs them at low priority, which is why their timeout is longer.
 set(ONE_THREAD bit_flips check_histories client_model machine machine_model machine_read once_bounds rows rows_blobs
                rows_file rows_tombstones expiry failed_allocations generated group_rules long_steps page_sweeps
-               rollback wire)
+               rollback value_turns wire)
 
 # Builds the program for the test NAME. Additional sources override objects in the libraries.
 function(add_unit_program program name)

@@ -117,10 +117,12 @@ struct machine_work {
      * and returns true if the entry is to be applied anyway. */
     bool (*may_overfill)(struct machine_work *work, const struct machine_entry *entry);
     /* Unless NULL, the first is called before a request without a slot copies a value larger than
-     * `unreserved_bytes`, and may wait. The second is called when a request with a slot ends. They
-     * maintain `has_value_slot`. See node/worker/value_slots.h. */
+     * `unreserved_bytes`, and may wait. The second is called when a request with a slot ends, or
+     * ends its turn because the third has returned true. The first two maintain `has_value_slot`.
+     * See node/worker/value_slots.h. */
     void (*acquire_value_slot)(struct machine_work *work);
     void (*return_value_slot)(struct machine_work *work);
+    bool (*is_value_slot_awaited)(const struct machine_work *work);
     bool has_value_slot;
     void *permit_data;
     uint64_t unreserved_bytes;

@@ -51,6 +51,7 @@ static void run_commands(struct operation *op, uint64_t time_ms) {
             break;
         }
         result_free(&ignored);
+        operation_end_nested_command(context);
     }
     context->now_ms = now_ms;
     context->ignores_quota = ignores_quota;

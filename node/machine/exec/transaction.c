@@ -65,6 +65,7 @@ static void run_next(struct operation *op, uint64_t *stage) {
     operation_reserve_memory(op->context, (int64_t)reply.data.size);
     result_add_result(op->result, &reply);
     result_free(&reply);
+    operation_end_nested_command(op->context);
 }
 
 void apply_transaction(struct operation *op) {

@@ -79,6 +79,12 @@ static inline bool operation_reserve_memory(struct operation_context *context, i
            operation_reserve_beyond_share(context, bytes);
 }
 
+/* Called between the commands of a request, once the memory for the last reply is reserved. A
+ * request that was stopped there still holds that reply, and keeps its value slot until it ends. */
+static inline void operation_end_nested_command(const struct operation_context *context) {
+    context->keyspace->command_uses_copies = context->lacks_permit;
+}
+
 /* Whether a write has been stopped for its size before it had any effect. */
 static inline bool operation_was_too_large(const struct operation_context *context,
                                            const struct result *result) {

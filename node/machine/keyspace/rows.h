@@ -63,6 +63,8 @@ struct keyspace {
     uint64_t n_purged;            /* rows since the shard was opened, even if they were restored */
     uint64_t cache_limit;         /* see limit_cache() */
     struct loaded_values *loaded; /* NULL until the request needs it; see strings.c */
+    uint64_t turn_began_us;       /* the work meter when the request took its value slot */
+    bool command_uses_copies;     /* The running command may be using a copy of a large value. */
     struct buffer edited;         /* u64 rows_id and u32+ name; see row_edit() */
     struct page_cache page_cache;
     uint64_t earlier_bytes;    /* of the changed rows, before the entry or its last large clear */
@@ -89,6 +91,9 @@ enum {
 };
 
 void keyspace_free_loaded(struct keyspace *keyspace);
+/* Called as a request with a value slot works. If other shards are waiting, this can free the
+ * copies that the request's earlier commands have made, and return the slot. */
+void keyspace_end_turn_if_due(struct keyspace *keyspace);
 
 /* These enclose a request. See budget_make() for the sizes. */
 static inline void keyspace_begin_request(struct keyspace *keyspace, uint64_t max_bytes,
@@ -102,18 +107,29 @@ static inline void keyspace_end_request(struct keyspace *keyspace) {
     }
 }
 
-/* Must be called before a request copies a value of this size. It can wait for other shards. */
+/* Must be called before a command makes a copy of this size, or uses one that an earlier command
+ * has made. It can wait for other shards. */
 static inline void keyspace_take_value_slot(struct keyspace *keyspace, uint64_t size) {
     struct machine_work *work = keyspace->work;
-    if (work != NULL && size > work->unreserved_bytes && !work->has_value_slot &&
-        work->acquire_value_slot != NULL) {
+    if (work == NULL || size <= work->unreserved_bytes) {
+        return;
+    }
+    keyspace->command_uses_copies = true;
+    if (!work->has_value_slot && work->acquire_value_slot != NULL) {
+        keyspace->turn_began_us = work->meter.total_us;
         work->acquire_value_slot(work);
     }
 }
 
 /* Counts work toward the current job. */
 static inline void keyspace_meter_work(struct keyspace *keyspace, uint64_t us) {
-    work_meter_add(keyspace->work != NULL ? &keyspace->work->meter : NULL, us);
+    if (keyspace->work == NULL) {
+        return;
+    }
+    work_meter_add(&keyspace->work->meter, us);
+    if (keyspace->work->has_value_slot) {
+        keyspace_end_turn_if_due(keyspace);
+    }
 }
 
 /* The same, and counts it toward replay_us if an entry is being applied. */
@@ -126,8 +142,14 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
 
 /* Tells the worker about progress in work that the budget has been charged for. */
 static inline void keyspace_note_progress(struct keyspace *keyspace, uint64_t units) {
-    if (keyspace->work != NULL) {
-        work_meter_note_progress(&keyspace->work->meter, units / BUDGET_UNITS_PER_US);
+    if (keyspace->work == NULL) {
+        return;
+    }
+    work_meter_note_progress(&keyspace->work->meter, units / BUDGET_UNITS_PER_US);
+    if (keyspace->work->has_value_slot) {
+        /* The meter gets this work later. The value may wrap around, as `yielded_us` does. */
+        keyspace->turn_began_us -= units / BUDGET_UNITS_PER_US;
+        keyspace_end_turn_if_due(keyspace);
     }
 }
 

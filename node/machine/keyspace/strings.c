@@ -46,6 +46,28 @@ void keyspace_free_loaded(struct keyspace *keyspace) {
     keyspace->loaded = NULL;
 }
 
+/* A turn has several times the metered work of loading the values again, which bounds the cost of
+ * the reloads. The values stay listed, so the charges do not change. */
+void keyspace_end_turn_if_due(struct keyspace *keyspace) {
+    enum { TURN_PER_RELOAD = 4 };
+    struct machine_work *work = keyspace->work;
+    struct loaded_values *loaded = keyspace->loaded;
+    uint64_t reload_us = loaded != NULL ? loaded->bytes / REPLAY_BYTES_PER_US : 0;
+    uint64_t turn_us = work->meter.total_us - keyspace->turn_began_us;
+    if (keyspace->command_uses_copies || turn_us < TURN_PER_RELOAD * reload_us ||
+        !work->is_value_slot_awaited(work)) {
+        return;
+    }
+    if (loaded != NULL) {
+        LIST_EACH(struct loaded_value, value, &loaded->list, link) {
+            if (value->copy.size > work->unreserved_bytes) {
+                buffer_free(&value->copy);
+            }
+        }
+    }
+    work->return_value_slot(work);
+}
+
 /* Any command may hold one value beyond its budget. */
 static void charge_loaded(struct keyspace *keyspace) {
     const struct loaded_values *loaded = keyspace->loaded;
@@ -123,6 +145,7 @@ struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t
     struct slice value = {0};
     struct buffer *copy = key->fresh_bytes == 0 ? &find_or_add(op, key)->copy : NULL;
     if (copy != NULL && copy->size > 0) {
+        keyspace_take_value_slot(keyspace, copy->size);
         return buffer_slice(copy);
     }
     if (context->code == ERROR_NONE) {

@@ -2,6 +2,7 @@
 
 import os
 import re
+import select
 import urllib.request
 from binascii import crc_hqx
 
@@ -9,7 +10,7 @@ from harness.case import ClusterTest, asan
 from harness.fixtures.budget import UNION, fill
 from harness.fixtures.splits import splits_of
 from harness.fixtures.usage import total
-from harness.resp import ReplyError
+from harness.resp import ReplyError, project_in_shard
 from harness.wait import wait_for
 
 
@@ -56,6 +57,31 @@ class CostlyProjectTest(ClusterTest):
         self.assertEqual(shop.call("DBSIZE"), 1)
         self.node.call("PROJECT", "SET-LIMITS", "shop", "WORK", "default")
         self.assertEqual(shop.call(*UNION), 60000)
+
+    def test_long_transactions_share_the_value_slots(self):
+        """Two transactions take both slots of the node. A third project must get its turns."""
+        size, n_counts = 16 << 20, 200
+        cluster = self.start_cluster(1, shards=8, max_value=size, max_memory=512 << 20)
+        cluster.wait_newest_level()
+        node, names = cluster[1], [project_in_shard(shard, 8) for shard in range(3)]
+        for name in names:
+            node.call("SETBIT", "k", 8 * size - 1, 1, project=name)
+        node.stop()
+        cluster.start()  # A request does not copy a value that is in the memtable.
+        *costly, neighbor = (self.enterContext(node.client(name, timeout_s=120)) for name in names)
+        for client in costly:
+            client.pipeline([("MULTI",)] + [("BITCOUNT", "k")] * n_counts)
+        for client in costly:
+            client.send("EXEC")
+        n_reads = 0
+        while not select.select([client.socket for client in costly], [], [], 0)[0]:
+            self.assertEqual(neighbor.call("GETBIT", "k", 8 * size - 1), 1)
+            n_reads += 1
+        for client in costly:
+            self.assertEqual(client.read(), [1] * n_counts)
+        self.report(f"{n_reads} reads during the transactions")
+        # A turn is measured in work and not in time. It lasts for about three commands.
+        self.assertGreater(n_reads, n_counts // 20)
 
     def test_usage_counts_extra_work_once(self):
         shop = self.start(3, usage_interval_ms=1000)

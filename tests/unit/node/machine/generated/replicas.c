@@ -7,6 +7,7 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/admission.h"
 #include "node/machine/persist/instance.h"
+#include "tests/unit/node/machine/generated/contention.h"
 #include "tests/unit/node/machine/generated/coverage.h"
 #include "tests/unit/node/machine/generated/event_gaps.h"
 #include "tests/unit/node/machine/generated/key_history.h"
@@ -121,7 +122,9 @@ static void catch_up(size_t events_bytes) {
             flushed_bytes = unflushed.size - log.rest.size;
         } else if (index > machine_applied_index(twin.machine)) {
             struct machine_events events = {.limit_bytes = events_bytes};
+            contention_begin(twin.machine);
             struct buffer outcome = apply(&twin, payload, &events);
+            contention_end(twin.machine);
             if (!slice_equal(buffer_slice(&outcome), expected) ||
                 (events_bytes == ALL_EVENTS_BYTES &&
                  !slice_equal(buffer_slice(&events.bytes), all_events))) {
@@ -325,8 +328,10 @@ static struct result read_from(struct fixture *replica, const struct command *co
         assert_true(n_steps < 10000);
         result_free(&result);
         machine_allow_pauses(replica->machine, replica == &twin);
+        contention_begin(twin.machine);
         expect_success(
             replica, machine_read(replica->machine, command, 1, &result, &n_done, &replica->error));
+        contention_end(twin.machine);
         has_paused = machine_read_has_paused(replica->machine);
         machine_allow_pauses(replica->machine, false);
     }
