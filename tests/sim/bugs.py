@@ -62,7 +62,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "return slots->n_parked >= (int)slots->count;", "return slots->n_parked < 0;"),
     "endless-turn": (
         "a long transaction keeps its value slot while other shards wait",
-        "unit/value_turns", "node/machine/keyspace/strings.c",
+        "unit/value_turns", "node/machine/keyspace/loaded_values.c",
         "enum { TURN_PER_RELOAD = 4 };", "enum { TURN_PER_RELOAD = 4000 };"),
     "copy-freed-in-use": (
         "a transaction ends its turn with a value slot while a command uses the copy",

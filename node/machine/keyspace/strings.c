@@ -1,71 +1,12 @@
 /* Reads and changes parts of strings. A request loads each value once, however many of its commands
  * use it, so that a transaction can test and set thousands of bits in a large Bloom filter. */
-#include "base/list.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
-
-/* A value that an earlier entry has written. It never becomes stale, because a key that the running
- * entry writes is read from the memtable. Every replica lists the same values, so that the charges
- * agree, but copies only those that it has not cached. */
-struct loaded_value {
-    struct hash_node node;
-    struct list_node link;
-    uint64_t project;
-    uint64_t epoch;
-    uint64_t bytes;
-    struct buffer name;
-    struct buffer copy;
-};
-
-struct loaded_values {
-    struct hash_table table;
-    struct list_node list; /* oldest first */
-    uint64_t bytes;
-};
+#include "node/machine/keyspace/loaded_values.h"
 
 static struct loaded_value *newest(const struct loaded_values *loaded) {
     return LIST_ENTRY(loaded->list.prev, struct loaded_value, link);
-}
-
-static void drop(struct loaded_values *loaded, struct loaded_value *value) {
-    loaded->bytes -= value->bytes;
-    hash_table_remove(&loaded->table, &value->node);
-    list_remove(&value->link);
-    buffer_free(&value->name);
-    buffer_free(&value->copy);
-    mem_free(value);
-}
-
-void keyspace_free_loaded(struct keyspace *keyspace) {
-    LIST_DRAIN(struct loaded_value, value, &keyspace->loaded->list, link) {
-        drop(keyspace->loaded, value);
-    }
-    hash_table_free(&keyspace->loaded->table);
-    mem_free(keyspace->loaded);
-    keyspace->loaded = NULL;
-}
-
-/* A turn has several times the metered work of loading the values again, which bounds the cost of
- * the reloads. The values stay listed, so the charges do not change. */
-void keyspace_end_turn_if_due(struct keyspace *keyspace) {
-    enum { TURN_PER_RELOAD = 4 };
-    struct machine_work *work = keyspace->work;
-    struct loaded_values *loaded = keyspace->loaded;
-    uint64_t reload_us = loaded != NULL ? loaded->bytes / REPLAY_BYTES_PER_US : 0;
-    uint64_t turn_us = work->meter.total_us - keyspace->turn_began_us;
-    if (keyspace->command_uses_copies || turn_us < TURN_PER_RELOAD * reload_us ||
-        !work->is_value_slot_awaited(work)) {
-        return;
-    }
-    if (loaded != NULL) {
-        LIST_EACH(struct loaded_value, value, &loaded->list, link) {
-            if (value->copy.size > work->unreserved_bytes) {
-                buffer_free(&value->copy);
-            }
-        }
-    }
-    work->return_value_slot(work);
 }
 
 /* Any command may hold one value beyond its budget. */
@@ -109,7 +50,7 @@ static struct loaded_value *find_or_add(struct operation *op, const struct key *
         }
     }
     while (loaded->table.count > 0 && !has_room(op->context, key->size)) {
-        drop(loaded, newest(loaded));
+        loaded_values_drop(loaded, newest(loaded));
     }
     uint64_t overhead =
         charges_of(keyspace)->counts_loaded_values ? BUDGET_ROW_BYTES + key->name.size : 0;
@@ -191,7 +132,8 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
     uint8_t *edited = row_edit(keyspace, op->project, key, value, (size_t)size,
                                op->audience | keyspace_string_event(op));
     if (key->exists && key->fresh_bytes == 0 && charges_of(keyspace)->counts_loaded_values) {
-        drop(keyspace->loaded, find_or_add(op, key)); /* The memtable has the value from now on. */
+        /* The memtable has the value from now on. */
+        loaded_values_drop(keyspace->loaded, find_or_add(op, key));
         charge_loaded(keyspace);
     }
     return edited;
