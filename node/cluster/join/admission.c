@@ -223,19 +223,33 @@ static void save_peer_directory(struct admission *admission, uint64_t id, uint64
     }
 }
 
+/* A replacement can connect before its predecessor is removed. If this node then misses the end of
+ * that removal, only a new handshake makes it forget the old directory. A directory that shard 0
+ * records is excluded, because admission_update() would restore it. */
+static bool needs_new_handshake(const struct admission *admission, const struct peer_record *peer) {
+    uint64_t known = 0;
+    return peer->has_handshake && known_peers_get(admission->known, peer->id, &known) &&
+           known != peer->handshake.incarnation &&
+           registry_is_connected(admission->registry, peer->id) &&
+           member_marks(shards_group(admission->shards, 0), peer->id).directory == 0 &&
+           may_forget_directory(admission, peer->id, known);
+}
+
 void admission_update(struct admission *admission) {
     const struct local_node *local = admission->local;
     const struct group *root = shards_group(admission->shards, 0);
     struct group_server members[LIMIT_NODES];
     uint64_t known = 0;
-    /* A removed node is forgotten, but may become a voter again over its open connection. */
     for (unsigned i = 0; i < local->config->n_nodes; i++) {
         const struct peer_record *peer =
             registry_get(admission->registry, local->config->nodes[i].id);
+        /* A removed node is forgotten, but may become a voter again over its open connection. */
         if (peer->has_handshake && !known_peers_get(admission->known, peer->id, &known) &&
             registry_is_connected(admission->registry, peer->id) &&
             locator_presence(admission->locator, peer->id) == VOTER) {
             save_peer_directory(admission, peer->id, peer->handshake.incarnation);
+        } else if (needs_new_handshake(admission, peer)) {
+            peers_reconnect(registry_peers(admission->registry), peer->id);
         }
     }
     peers_set_listed_as_member(registry_peers(admission->registry),
