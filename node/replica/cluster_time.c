@@ -94,12 +94,19 @@ void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_s
     }
 }
 
+/* Returns what a clock that showed `shown_ms` in the sample shows now. */
+static uint64_t extrapolate(const struct cluster_time_sample *sample, uint64_t shown_ms,
+                            uint64_t now_ms) {
+    uint64_t age_ms = now_ms > sample->received_mono ? now_ms - sample->received_mono : 0;
+    return shown_ms < UINT64_MAX - age_ms ? shown_ms + age_ms : UINT64_MAX;
+}
+
 /* Returns the lower median, so that one fast clock out of two cannot expire keys. */
-static uint64_t median_wall(const struct cluster_time *clock) {
+static uint64_t median_wall(const struct cluster_time *clock, uint64_t now_ms) {
     uint64_t walls[LIMIT_NODES] = {0};
     ASSERT(clock->n_samples > 0);
     for (unsigned i = 0; i < clock->n_samples; i++) {
-        walls[i] = clock->samples[i].wall_ms;
+        walls[i] = extrapolate(&clock->samples[i], clock->samples[i].wall_ms, now_ms);
     }
     qsort(walls, clock->n_samples, sizeof walls[0], number_compare);
     return walls[(clock->n_samples - 1) / 2];
@@ -109,15 +116,14 @@ bool cluster_time_try_open(struct cluster_time *clock, unsigned n_voters, uint64
     if (!clock->opening) {
         return true;
     }
-    /* This replica may have followed a leader, or applied its entries, since its own sample. */
+    /* The leader's own sample is never anchored, because its clock is still opening. */
     bool anchored = clock->anchored;
     uint64_t largest_ms = 0;
     for (unsigned i = 0; i < clock->n_samples; i++) {
         const struct cluster_time_sample *sample = &clock->samples[i];
         anchored = anchored || sample->anchored;
-        if (sample->time_ms > largest_ms) {
-            largest_ms = sample->time_ms;
-        }
+        uint64_t time_ms = extrapolate(sample, sample->time_ms, now_ms);
+        largest_ms = time_ms > largest_ms ? time_ms : largest_ms;
     }
     if (!quorum_is_reached(clock->n_samples, n_voters)) {
         return false;
@@ -129,7 +135,7 @@ bool cluster_time_try_open(struct cluster_time *clock, unsigned n_voters, uint64
     }
     advance_to(clock, largest_ms, now_ms);
     if (!anchored) {
-        advance_to(clock, median_wall(clock), now_ms);
+        advance_to(clock, median_wall(clock, now_ms), now_ms);
     }
     clock->anchored = true;
     clock->opening = false;

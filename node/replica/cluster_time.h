@@ -20,6 +20,9 @@
  * offset that cluster time had before the outage (cluster_time_by_wall()), because keys would
  * expire early if an existing lag were corrected at once.
  *
+ * Opening can take arbitrarily long, because the leader first applies its inherited log. Every
+ * sample therefore advances with the leader's monotonic clock until it is used.
+ *
  * A leader slews its clock towards wall time (wall_time.h), by skipping or repeating a millisecond.
  *
  * This module reads no clock: all times are arguments. */
@@ -45,6 +48,7 @@ struct cluster_time_sample {
     uint64_t node;
     uint64_t time_ms;
     uint64_t wall_ms;
+    uint64_t received_mono;
     bool anchored;
 };
 

@@ -257,7 +257,7 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_update_last_resort(shard);
     shard_limit_halted_log(shard);
     shard_reopen_if_due(shard);
-    shard_lead_tick(shard, now_ms);
+    shard_lead_tick(shard);
     shard_expire(shard, now_ms);
     shard_flush_if_due(shard, now_ms);
     if (shard->state.applied_index > 0) { /* An empty replica may have no state machine. */

@@ -133,9 +133,11 @@ static void apply_done(struct job *job) {
 /* The offset from this node's wall clock is stored with the state, so that cluster time can
  * continue after the whole cluster was down. */
 static void set_wall_offset(const struct shard *shard, struct job *job) {
+    /* In this order, a pause between the two readings cannot make keys expire early. */
+    uint64_t time_ms = shard_time_ms(shard);
     uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
     job->apply.knows_time = shard_knows_time(shard);
-    job->apply.wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
+    job->apply.wall_offset_ms = (int64_t)(time_ms - wall_ms);
 }
 
 static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {

@@ -49,7 +49,7 @@ struct shard_proposal {
 
 void shard_lead_init(struct shard *shard);
 void shard_lead_reset(struct shard *shard);
-void shard_lead_tick(struct shard *shard, uint64_t now_ms);
+void shard_lead_tick(struct shard *shard);
 void shard_lead_on_applied(struct shard *shard);
 void shard_note_applied_lag(struct shard *shard, int64_t lag_ms);
 void shard_forget_applied_lag(struct shard *shard);

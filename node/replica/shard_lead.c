@@ -280,11 +280,20 @@ static void follow_wall_time(struct shard *shard) {
     }
 }
 
+static void record_sample(struct shard *shard, uint64_t node, const struct group_clock *clock) {
+    struct cluster_time_sample sample = {.node = node,
+                                         .time_ms = clock->time_ms,
+                                         .wall_ms = clock->wall_ms,
+                                         .received_mono = shard_now_ms(shard),
+                                         .anchored = clock->anchored};
+    cluster_time_sample(&shard->clock, &sample);
+}
+
 /* Tries to make a new leader ready. The leader first applies its whole inherited log, for which
  * libraft proposes a barrier if necessary. It has then seen every committed time, so its own time
  * cannot be earlier. Next it opens its clock and proposes an empty batch. Followers continue from
  * that batch's time, and routers treat the entry as the end of all earlier terms. */
-static void try_open_clock(struct shard *shard, uint64_t now_ms) {
+static void try_open_clock(struct shard *shard) {
     uint64_t voters[LIMIT_NODES];
     if (shard->lead->term == 0 || shard->lead->opening_index > 0 ||
         shard->state.applied_index < shard->lead->inherited_index ||
@@ -295,6 +304,11 @@ static void try_open_clock(struct shard *shard, uint64_t now_ms) {
         !shard->options.port.may_lead(shard->options.port.data)) {
         return;
     }
+    /* The host's clock may have been corrected since the election. */
+    struct group_clock own;
+    shard_clock(shard, &own);
+    record_sample(shard, shard->options.self, &own);
+    uint64_t now_ms = shard_now_ms(shard);
     if (!cluster_time_try_open(&shard->clock, group_voters(shard->group, voters), now_ms)) {
         return;
     }
@@ -316,7 +330,7 @@ static void try_open_clock(struct shard *shard, uint64_t now_ms) {
 /* The shard's clock stands still without a leader, possibly for hours. A new leader serves no
  * requests until the clock has caught up. */
 void shard_lead_on_applied(struct shard *shard) {
-    try_open_clock(shard, shard_now_ms(shard));
+    try_open_clock(shard);
     if (shard->lead->opening_clock_ms > 0 &&
         shard->state.clock_ms >= shard->lead->opening_clock_ms) {
         shard->lead->opening_clock_ms = 0;
@@ -331,29 +345,22 @@ static void forget_opening(struct shard *shard) {
 
 static void begin_leading(struct shard *shard) {
     uint64_t now_ms = shard_now_ms(shard);
-    struct group_clock clock;
-    shard_clock(shard, &clock);
-    struct cluster_time_sample own = {.node = shard->options.self,
-                                      .time_ms = clock.time_ms,
-                                      .wall_ms = clock.wall_ms,
-                                      .anchored = shard->clock.anchored};
     shard->lead->term = group_term(shard->group);
     shard->lead->inherited_index = group_last_index(shard->group);
     forget_opening(shard);
     shard->lead->wall = (struct wall_time){0};
     shard->lead->poll_at_ms = 0;
     cluster_time_begin_opening(&shard->clock, now_ms);
-    cluster_time_sample(&shard->clock, &own);
     (void)group_request_read_index(
         shard->group); /* The replies to its probes carry the voters' clocks. */
-    try_open_clock(shard, now_ms);
+    try_open_clock(shard);
 }
 
 /* Repeats the probes while the clock is opening, to include voters that have started since. */
-void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
+void shard_lead_tick(struct shard *shard) {
     /* A leader that cannot apply its own clients' writes has to ask for their results. */
     shard_keep_outcomes_of(shard, group_leader(shard->group));
-    try_open_clock(shard, now_ms);
+    try_open_clock(shard);
     if (shard->clock.opening && shard->lead->term != 0 &&
         group_role(shard->group) == GROUP_LEADER) {
         (void)group_request_read_index(shard->group);
@@ -393,13 +400,9 @@ void shard_on_clock_report(struct shard *shard, uint64_t from, const struct grou
         }
         return;
     }
-    struct cluster_time_sample sample = {.node = from,
-                                         .time_ms = clock->time_ms,
-                                         .wall_ms = clock->wall_ms,
-                                         .anchored = clock->anchored};
-    cluster_time_sample(&shard->clock, &sample);
+    record_sample(shard, from, clock);
     if (clock->host_wall_ms != 0) {
         record_wall_reading(shard, from, clock);
     }
-    try_open_clock(shard, shard_now_ms(shard));
+    try_open_clock(shard);
 }

@@ -364,6 +364,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",
         "member_marks(group, request->node).directory == 0 &&",
         ""),
+    "stale-clock-sample": (
+        "a new leader opens its clock with the time at which the voters answered",
+        "unit/cluster_time", "node/replica/cluster_time.c",
+        "? shown_ms + age_ms :", "? shown_ms :"),
+    "own-clock-sampled-once": (
+        "a new leader misses a correction of its wall clock while it opens its clock",
+        "scenario/a_slow_opening", "node/replica/shard_lead.c",
+        "    record_sample(shard, shard->options.self, &own);\n",
+        "    if (shard->clock.n_samples == 0) {\n"
+        "        record_sample(shard, shard->options.self, &own);\n    }\n"),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
         "scenario/all_were_down", "node/machine/persist/load.c",

@@ -7,6 +7,7 @@ import re
 import resource
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 from harness.audit import audit_records
@@ -144,6 +145,22 @@ class InvalidEntryTest(BadEntries):
         cluster[3].start()
         self.assert_keys(cluster[3], "before")
         self.assert_archive_continues("before")
+
+    @big
+    def test_cluster_time_does_not_stop_while_the_shard_is_halted(self):
+        outage_s = 4
+        node = self.begin(1, shards=1)[1]
+        self.halt()
+        node.kill()
+        time.sleep(outage_s)
+        self.upgrade(node)
+        time.sleep(outage_s)
+        self.discard()
+        self.assert_keys(node, "before")
+        sent_s = time.time()
+        node.call("PEXPIRE", "before", 60000, project=SHOP)
+        due_s = node.call("PEXPIRETIME", "before", project=SHOP) / 1000
+        self.assertGreater(due_s, sent_s + 60 - 1)
 
     def test_an_offline_recovery_leaves_it_out(self):
         node = self.begin(1)[1]

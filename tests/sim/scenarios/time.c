@@ -327,6 +327,25 @@ static long lag_ms_of(struct node *node) {
     return (long)(wall_ms_of(node) - time_ms);
 }
 
+/* Two nodes return after an outage, and their leader needs seconds to open its clock. With seed 2,
+ * the wall clocks are also corrected in that time. */
+SCENARIO_SEEDS(a_slow_opening_after_an_outage_causes_no_lag, 2) {
+    bootstrap_cluster(three);
+    settle_levels();
+    run_for_ms(3000);
+    kill_all();
+    step_wall_clocks(HOUR_MS);
+    lose_messages(is_probe_reply);
+    node_start(cluster_node(1));
+    node_start(cluster_node(2));
+    UNTIL(cluster_leader(0) != 0);
+    run_for_ms(5000);
+    EXPECT(!shard_knows_time(shard_of(cluster_node(cluster_leader(0)))));
+    step_wall_clocks(scenario_seed() == 2 ? HOUR_MS : 0);
+    lose_messages(NULL);
+    EXPECT(labs(lag_ms_of(leader_of(0))) <= 100);
+}
+
 /* The seed selects the direction. A full restart of the idle shard must not undo the correction. */
 SCENARIO_SEEDS(slew_returns_to_corrected_wall_clocks, 2) {
     long sign = scenario_seed() == 1 ? 1 : -1;

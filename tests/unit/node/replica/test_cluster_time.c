@@ -7,8 +7,11 @@
 
 static void answer(struct cluster_time *clock, uint64_t node, uint64_t time_ms, uint64_t wall_ms,
                    bool anchored) {
-    struct cluster_time_sample sample = {
-        .node = node, .time_ms = time_ms, .wall_ms = wall_ms, .anchored = anchored};
+    struct cluster_time_sample sample = {.node = node,
+                                         .time_ms = time_ms,
+                                         .wall_ms = wall_ms,
+                                         .received_mono = clock->opening_since_ms,
+                                         .anchored = anchored};
     cluster_time_sample(clock, &sample);
 }
 
@@ -122,10 +125,10 @@ TEST(walls_do_not_count_while_anybody_is_anchored) {
     answer(&clock, 1, T0, T0 + 86400000, false);
     answer(&clock, 2, T0 + 30, T0 + 86400000, true);
     assert_true(cluster_time_try_open(&clock, 3, 1001));
-    assert_int_equal(cluster_time_estimate(&clock, 1001), T0 + 30);
+    assert_int_equal(cluster_time_estimate(&clock, 1001), T0 + 31);
 }
 
-/* This replica itself may have become anchored after it took its own sample. */
+/* The leader's anchor counts although its own sample does not show it. */
 TEST(own_anchor_counts) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
@@ -148,10 +151,10 @@ TEST(walls_after_the_whole_cluster_was_down) {
     assert_false(cluster_time_try_open(&clock, 3, 1000 + CLUSTER_TIME_WAIT_MS - 1));
     struct cluster_time two = clock;
     assert_true(cluster_time_try_open(&two, 3, 1000 + CLUSTER_TIME_WAIT_MS));
-    assert_int_equal(two.base_ms, T0 + 3600000);
+    assert_int_equal(two.base_ms, T0 + 3600000 + CLUSTER_TIME_WAIT_MS);
     answer(&clock, 3, T0, T0 + 3600500, false);
     assert_true(cluster_time_try_open(&clock, 3, 1001));
-    assert_int_equal(clock.base_ms, T0 + 3600500);
+    assert_int_equal(clock.base_ms, T0 + 3600501);
     assert_true(clock.anchored);
 }
 
@@ -168,6 +171,32 @@ TEST(the_time_by_a_wall) {
     assert_int_equal(cluster_time_by_wall(T0, INT64_MIN), T0);
     assert_int_equal(cluster_time_by_wall(5, -6), 0);
     assert_true(cluster_time_by_wall(UINT64_MAX - 5, 6) == UINT64_MAX);
+}
+
+/* Voters with correct clocks answer at random moments, some only once. Whenever the clock opens, it
+ * must show the true time. */
+TEST(a_slow_opening_loses_no_time) {
+    enum { HOUR_MS = 3600000 };
+    struct prng prng;
+    for (uint64_t seed = 1; seed <= 1000; seed++) {
+        struct cluster_time clock;
+        uint64_t now_ms = HOUR_MS;
+        prng_seed(&prng, seed);
+        unsigned n_voters = 1 + (unsigned)prng_below(&prng, 5);
+        cluster_time_init(&clock, T0, now_ms);
+        cluster_time_begin_opening(&clock, now_ms);
+        do {
+            bool anchored = prng_below(&prng, 4) == 0;
+            struct cluster_time_sample sample = {.node = 1 + prng_below(&prng, n_voters),
+                                                 .time_ms = anchored ? T0 + now_ms : T0,
+                                                 .wall_ms = T0 + now_ms,
+                                                 .received_mono = now_ms,
+                                                 .anchored = anchored};
+            cluster_time_sample(&clock, &sample);
+            now_ms += prng_below(&prng, HOUR_MS);
+        } while (prng_below(&prng, 2) == 0 || !cluster_time_try_open(&clock, n_voters, now_ms));
+        assert_int_equal(cluster_time_estimate(&clock, now_ms), T0 + now_ms);
+    }
 }
 
 TEST(walls_never_turn_time_back) {
