@@ -364,6 +364,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",
         "member_marks(group, request->node).directory == 0 &&",
         ""),
+    "early-replacement-unrecognized": (
+        "a node keeps the old directory of a replacement that connected before its removal",
+        "scenario/connected_early", "node/cluster/join/admission.c",
+        "else if (needs_new_handshake(admission, peer)) {",
+        "else if (needs_new_handshake(admission, peer) && known == UINT64_MAX) {"),
     "stale-clock-sample": (
         "a new leader opens its clock with the time at which the voters answered",
         "unit/cluster_time", "node/replica/cluster_time.c",

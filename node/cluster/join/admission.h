@@ -16,7 +16,8 @@ struct admission *admission_new(struct local_node *local, struct shards *shards,
 /* See peers_callbacks.check_peer. */
 bool admission_check(struct admission *admission, uint64_t node,
                      const struct peer_identity *identity, struct error *error);
-/* Brings the remembered data directories up to date with the members. */
+/* Brings the remembered data directories up to date with the members. Closes the connection of a
+ * replacement that only a new handshake can admit. */
 void admission_update(struct admission *admission);
 /* Adopts the node list and the placement settings of `fresh`, unless it omits a member. */
 void admission_reload(struct admission *admission, const struct config *fresh);

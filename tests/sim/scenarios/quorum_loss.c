@@ -65,6 +65,38 @@ SCENARIO_SEEDS(quorum_loss_is_recovered_while_the_wiped_nodes_run, 3) {
     }
 }
 
+static uint64_t directory_of(unsigned id) {
+    return cluster_node(id)->server->local.identity.incarnation;
+}
+
+/* Starts the request as if it had arrived before the node learned the old directory. */
+static void replace_node_3_early(void *data) {
+    const struct server *server = data;
+    struct known_peers *known = registry_directories(server->registry);
+    uint64_t old = member_marks(shards_group(server->shards, 0), 3).directory;
+    struct error error = {0};
+    EXPECT(known_peers_set(known, 3, directory_of(3), &error) == ERROR_NONE);
+    changes_submit(server->changes, CLUSTER_REPLACE, 3);
+    EXPECT(known_peers_set(known, 3, old, &error) == ERROR_NONE);
+}
+
+/* Two wiped nodes connect to each other. The first replacement then leads, with an open connection
+ * to the second and a request that names the wrong directory. */
+SCENARIO_SEEDS(quorum_loss_replacement_that_connected_early_gets_the_log, 2) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    loss_start_wiped(true);
+    loss_recover(0);
+    EXPECT_ANSWER("OK", 1, "CLUSTER REPLACE 2");
+    UNTIL(member_marks(group_of(cluster_node(1), 0), 2).directory == directory_of(2));
+    lead_from(2, 0);
+    struct node *leader = cluster_node(2);
+    EXPECT(registry_is_connected(leader->server->registry, 3));
+    run_in_node(leader, replace_node_3_early, leader->server);
+    UNTIL(group_commit_index(group_of(cluster_node(3), 0)) > 0);
+    EXPECT(leader_of(0) == leader);
+}
+
 SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
     char plan[64];
     loss_start((struct cluster_options){.n_nodes = 3});
