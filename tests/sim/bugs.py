@@ -779,6 +779,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a pipelined read keeps a result that is older than that of the read before it",
         "scenario/a_linearizable_read_is_not_overtaken", "node/sessions/replies/read_order.c",
         "slot->op.run.seen_index < least->index", "slot->op.run.seen_index == 0"),
+    "lost-refusal-blames-the-disk": (
+        "a gateway reports a full disk for a write whose refusal it has not received",
+        "scenario/a_lost_refusal_keeps_the_order", "node/router/outcomes/router_settle.c",
+        "op, ERROR_BUSY,", "op, ERROR_NOSPACE,"),
     "script-resent-late": (
         "a script whose refusal was lost is resent after a later script of its client has run",
         "scenario/keeps_the_order_of_scripts", "node/router/outcomes/script_order.c",

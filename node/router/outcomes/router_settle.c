@@ -46,20 +46,14 @@ static bool failure_reply_was_lost(const struct route *route, const struct op *o
            op->routing.sequence < route->forwarding.answered;
 }
 
+/* The gateway does not know the cause. If it was a full disk, the client's retry will show that. */
 static void fail_lost(struct route *route, struct op *op) {
     if (op->routing.write.outcome_lost) {
         router_fail_uncertain(route->router, op);
-    } else if (command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT)) {
-        /* A grant is usually denied for other reasons, and ERROR_NOSPACE would fail its write. */
-        router_fail(route->router, op, ERROR_BUSY, "the leader did not accept the grant");
-    } else if (op->submission.is_script) {
-        router_fail(route->router, op, ERROR_BUSY,
-                    "the leader's reply was lost, and a later script of this connection has "
-                    "already run; this attempt had no effect; try again");
     } else {
-        router_fail(route->router, op, ERROR_NOSPACE,
-                    "this shard's leader is out of memory, or most of its replicas are out of disk "
-                    "space; this attempt had no effect");
+        router_fail(route->router, op, ERROR_BUSY,
+                    "the leader's reply was lost, and a later request has already run; this "
+                    "attempt had no effect; try again");
     }
 }
 

@@ -240,7 +240,7 @@ SCENARIO(replies_are_lost) {
 }
 
 /* The first write's -NOSPACE is lost and the second write is applied. The first must not be resent
- * after the second. */
+ * after the second, and the gateway must not guess why it failed. */
 SCENARIO(a_lost_refusal_keeps_the_order) {
     bootstrap_cluster(three);
     struct node *leader = leader_of(0);
@@ -252,7 +252,7 @@ SCENARIO(a_lost_refusal_keeps_the_order) {
     run_for_ms(5);
     refuse_growth(leader, false);
     conn_send(conn, "SET key second");
-    EXPECT(text_starts_with(conn_next_reply(conn), "NOSPACE") || conn_unread_replies(conn) == 1);
+    EXPECT(text_starts_with(conn_next_reply(conn), "BUSY"));
     lose_messages(NULL);
     EXPECT_NEXT("OK", conn);
     EXPECT_ANSWER("second", gateway->id, "GET key");
