@@ -180,8 +180,12 @@ class Surge:
         return True
 
     def indexes(self, choose, name):
+        """A long surge can split a shard. A node that does not know the child yet has index 0."""
         views = [shards_of(client) for client in self.target.clients.values()]
-        return [choose(view[shard][name] for view in views) for shard in views[0]]
+        return [
+            choose(view[shard][name] if shard in view else 0 for view in views)
+            for shard in max(views, key=len)
+        ]
 
     def settle(self):
         """Every replica must catch up, and every other project must be served again."""
