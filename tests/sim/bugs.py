@@ -690,13 +690,20 @@ BUGS: dict[str, tuple[str, ...]] = {
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
         "integration/ends_early", "client/cli/backup/command_archive.c",
-        "    if (part->last >= remote->commit && remote->commit > 0 &&",
-        "    if (remote->commit > 0 &&"),
+        "if (has_all && goal->covered_ms > part->covered_ms) {",
+        "if (goal->covered_ms > part->covered_ms) {"),
     "archived-too-soon": (
         "nodes hear that all is archived although entries are missing",
         "integration/ends_early", "client/cli/backup/command_archive.c",
-        "bool has_all = remote->commit > 0 && archiver->file.parts[i].last >= remote->commit;",
-        "bool has_all = remote->commit > 0;"),
+        "uint64_t own_ms = has_all ? goal->until_ms : 0;", "uint64_t own_ms = goal->until_ms;"),
+    "archiver-restarts-its-pass": (
+        "busy shards fill every file and keep the later shards out of the archive",
+        "integration/no_file_can_hold_all_shards", "client/cli/backup/command_archive.c",
+        "    if (!is_continued) {", "    if (true) {"),
+    "archiver-reads-one-shard": (
+        "the archiver needs a round trip for each shard",
+        "integration/shards_share_round_trips", "client/cli/backup/command_archive.c",
+        "concurrency *= 2;", "concurrency = 1;"),
     "unsent-snapshot-stays": (
         "a snapshot that is not sent after all is held for ever, and no other one is made",
         "scenario/a_snapshot_that", "node/replica/shard_snapshots.c",

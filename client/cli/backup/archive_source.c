@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "backup/archived.h"
 #include "backup/format/archive.h"
 #include "base/mem.h"
 #include "client/cli/cluster/gather.h"
@@ -23,6 +24,14 @@ static bool record_failure(struct source *source, const char *what, const char *
     return false;
 }
 
+/* `reply` may be NULL. */
+static bool record_node_error(struct source *source, unsigned node, int error,
+                              const ikv_reply *reply) {
+    const char *reply_text = reply != NULL ? ikv_reply_message(reply) : "";
+    return record_failure(source, source->nodes[node],
+                          reply_text[0] != '\0' ? reply_text : ikv_strerror(error));
+}
+
 /* Returns false if the node rejects the command or does not answer. */
 static bool call(struct source *source, unsigned node, size_t argc, const ikv_bytes *words,
                  uint32_t timeout_ms, ikv_reply **reply) {
@@ -32,9 +41,7 @@ static bool call(struct source *source, unsigned node, size_t argc, const ikv_by
     if (error == IKV_OK) {
         return true;
     }
-    const char *reply_text = *reply != NULL ? ikv_reply_message(*reply) : "";
-    (void)record_failure(source, source->nodes[node],
-                         reply_text[0] != '\0' ? reply_text : ikv_strerror(error));
+    (void)record_node_error(source, node, error, *reply);
     ikv_reply_free(*reply);
     *reply = NULL;
     return false;
@@ -374,33 +381,148 @@ static bool check(struct source *source, unsigned node, struct slice entries, ui
                                             "the node sent none of the requested Raft log entries");
 }
 
-bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
-                 struct buffer *entries, uint64_t *last) {
+struct read_request {
+    struct read_batch *batch;
+    struct source_read *read;
+    bool is_finished;
+    int error;
+    ikv_reply *reply; /* NULL if the request was not sent, or its entries were dropped */
+};
+
+/* Concurrent reads. Their replies arrive on the client's thread. */
+struct read_batch {
+    pthread_mutex_t mutex;
+    pthread_cond_t answered;
+    unsigned n_unanswered;
+    uint64_t bytes; /* total size of the entries that were kept */
+    unsigned n;
+    struct read_request requests[SOURCE_READS_MAX];
+};
+
+static void on_read_reply(void *data, ikv_reply *reply) {
+    struct read_request *request = data;
+    struct read_batch *batch = request->batch;
+    const ikv_value *value = ikv_reply_value(reply);
+    size_t size = value->type == IKV_STRING ? value->size : 0;
+    pthread_mutex_lock(&batch->mutex);
+    request->error = ikv_reply_error(reply);
+    if (size == 0 || batch->bytes < ARCHIVE_FILE_TARGET_BYTES) {
+        ikv_reply_take(reply);
+        request->reply = reply;
+        batch->bytes += size;
+    }
+    batch->n_unanswered--;
+    pthread_cond_signal(&batch->answered);
+    pthread_mutex_unlock(&batch->mutex);
+}
+
+static int send_read(const struct source *source, struct read_request *request) {
     char numbers[2][NUMBER_SIZE];
-    snprintf(numbers[0], NUMBER_SIZE, "%u", shard);
-    snprintf(numbers[1], NUMBER_SIZE, "%" PRIu64, index);
-    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("READ"),
-                         ikv_text(numbers[0]), ikv_text(numbers[1])};
-    for (unsigned waited_ms = 0; waited_ms < READ_TIMEOUT_MS && !cli_interrupted;
-         waited_ms += PAUSE_MS) {
-        ikv_reply *reply;
-        if (!call(source, node, 5, words, READ_TIMEOUT_MS, &reply)) {
+    snprintf(numbers[0], NUMBER_SIZE, "%u", request->read->shard);
+    snprintf(numbers[1], NUMBER_SIZE, "%" PRIu64, request->read->index);
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("READ"),
+                               ikv_text(numbers[0]), ikv_text(numbers[1])};
+    return ikv_node_command_async(source->cli->client, source->nodes[request->read->node], 5, words,
+                                  READ_TIMEOUT_MS, on_read_reply, request);
+}
+
+/* Sends the unfinished requests, and waits for all replies. */
+static void send_reads(const struct source *source, struct read_batch *batch) {
+    pthread_mutex_lock(&batch->mutex);
+    for (unsigned i = 0; i < batch->n; i++) {
+        struct read_request *request = &batch->requests[i];
+        if (!request->is_finished) {
+            request->error = send_read(source, request);
+            batch->n_unanswered += request->error == IKV_OK;
+        }
+    }
+    while (batch->n_unanswered > 0) {
+        pthread_cond_wait(&batch->answered, &batch->mutex);
+    }
+    pthread_mutex_unlock(&batch->mutex);
+}
+
+/* Returns false if the read has failed. The request stays unfinished while the node is reading the
+ * entries from its disk. */
+static bool take_read_reply(struct source *source, struct read_request *request) {
+    struct source_read *read = request->read;
+    if (request->error != IKV_OK) {
+        return record_node_error(source, read->node, request->error, request->reply);
+    }
+    const ikv_value *value = request->reply != NULL ? ikv_reply_value(request->reply) : NULL;
+    request->is_finished = value == NULL || value->type == IKV_STRING;
+    if (value != NULL && value->type == IKV_STRING) {
+        uint64_t last;
+        if (!check(source, read->node, cli_slice(value), read->index, &last)) {
             return false;
         }
-        struct slice chunk = cli_slice(ikv_reply_value(reply));
-        bool has_entries = ikv_reply_value(reply)->type == IKV_STRING;
-        bool ok = has_entries && check(source, node, chunk, index, last);
-        if (ok) {
-            buffer_append_slice(entries, chunk);
-        }
-        ikv_reply_free(reply);
-        if (has_entries) {
-            return ok;
-        }
-        clock_sleep_ms(PAUSE_MS); /* the node is still reading from disk */
+        buffer_append_slice(&read->entries, cli_slice(value));
+        read->last = last;
     }
-    return record_failure(source, source->nodes[node],
-                          "timed out waiting for the node to read Raft log entries from its disk");
+    return true;
+}
+
+/* Returns the first read that has failed, or NULL. */
+static const struct source_read *take_read_replies(struct source *source,
+                                                   struct read_batch *batch) {
+    const struct source_read *failed = NULL;
+    for (unsigned i = 0; i < batch->n; i++) {
+        struct read_request *request = &batch->requests[i];
+        if (!request->is_finished && failed == NULL && !take_read_reply(source, request)) {
+            failed = request->read;
+        }
+        ikv_reply_free(request->reply);
+        request->reply = NULL;
+    }
+    return failed;
+}
+
+static const struct source_read *first_unfinished_read(const struct read_batch *batch) {
+    for (unsigned i = 0; i < batch->n; i++) {
+        if (!batch->requests[i].is_finished) {
+            return batch->requests[i].read;
+        }
+    }
+    return NULL;
+}
+
+/* A node reads from its disk for one request at a time, and holds the result until it is fetched.
+ * Unless a read fails, each request is therefore repeated even if its entries will be dropped. */
+static const struct source_read *complete_reads(struct source *source, struct read_batch *batch) {
+    const struct source_read *awaited = NULL;
+    unsigned waited_ms = 0;
+    for (;;) {
+        send_reads(source, batch);
+        const struct source_read *failed = take_read_replies(source, batch);
+        const struct source_read *unfinished = first_unfinished_read(batch);
+        if (failed != NULL || unfinished == NULL) {
+            return failed;
+        }
+        waited_ms = unfinished == awaited ? waited_ms + PAUSE_MS : 0;
+        awaited = unfinished;
+        if (waited_ms >= READ_TIMEOUT_MS || cli_interrupted) {
+            (void)record_failure(
+                source, source->nodes[unfinished->node],
+                "timed out waiting for the node to read Raft log entries from its disk");
+            return unfinished;
+        }
+        clock_sleep_ms(PAUSE_MS);
+    }
+}
+
+const struct source_read *source_read(struct source *source, struct source_read *reads,
+                                      unsigned n) {
+    struct read_batch batch = {.n = n};
+    for (unsigned i = 0; i < n; i++) {
+        reads[i].last = reads[i].index - 1;
+        batch.requests[i] = (struct read_request){.batch = &batch, .read = &reads[i]};
+    }
+    pthread_mutex_init(&batch.mutex, NULL);
+    pthread_cond_init(&batch.answered, NULL);
+    const struct source_read *failed = complete_reads(source, &batch);
+    pthread_cond_destroy(&batch.answered);
+    pthread_mutex_destroy(&batch.mutex);
+    return failed;
 }
 
 /* --- reports ---------------------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include "client/cli/cli.h"
 
 enum {
+    SOURCE_READS_MAX = 32,
     SOURCE_ADDRESS_SIZE = 300,
     SOURCE_FAILURE_SIZE = SOURCE_ADDRESS_SIZE + ERROR_MESSAGE_SIZE + 8
 };
@@ -59,9 +60,20 @@ bool source_query_state(struct source *source, struct source_state *state);
  * not answer might have been a better source. */
 bool source_fill_missing_shards(struct source *source, const uint64_t *next, unsigned excluded_node,
                                 struct source_state *state);
-/* Validates and appends committed entries from `index` on. *last is the last one's index. */
-bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
-                 struct buffer *entries, uint64_t *last);
+
+/* A request for the committed entries of one shard, from `index` on. */
+struct source_read {
+    unsigned node;
+    unsigned shard;
+    uint64_t index;
+    struct buffer entries; /* the validated reply, which the caller frees */
+    uint64_t last;         /* the index of its last entry, or index - 1 if it is empty */
+};
+
+/* Performs up to SOURCE_READS_MAX reads concurrently. To bound memory, it leaves further reads
+ * empty once the replies would fill an archive file. Returns NULL, or a read that failed. After a
+ * failure, other reads may be empty too. */
+const struct source_read *source_read(struct source *source, struct source_read *reads, unsigned n);
 
 struct source_report {
     uint64_t writer;

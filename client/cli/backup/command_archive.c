@@ -31,10 +31,19 @@ enum {
     GAP_DELAY_MS = 60000,      /* for a node that is down and may have the missing entries */
     STORE_TIMEOUT_MS = 8000    /* another host may reach a store that this one does not */
 };
+#define LARGE_BATCH_BYTES (ARCHIVE_FILE_TARGET_BYTES / 4)
+
 /* The modification times of the backup settings and the client configuration. */
 struct config_times {
     struct timespec settings;
     struct timespec client;
+};
+
+/* The index that a pass must reach in one shard, and the times that the archive then covers. */
+struct pass_goal {
+    uint64_t commit;     /* 0 if no node reported the shard */
+    uint64_t covered_ms; /* cluster time, or 0 if unknown */
+    uint64_t until_ms;   /* monotonic time, or 0 if unknown */
 };
 
 struct archiver {
@@ -70,6 +79,11 @@ struct archiver {
     uint64_t bytes;           /* total size of `entries` */
     uint64_t last_upload_ms;  /* when the last file was written, or 0 */
     uint64_t last_entries_ms; /* when the last file with entries was written */
+
+    /* A pass archives what all shards had committed when it began. It keeps these goals until it
+     * has reached them, in as many files as that takes, so that no shard is starved. */
+    struct pass_goal goals[LIMIT_SHARDS];
+    bool is_pass_unfinished; /* the last file was full */
 };
 
 static void report_failure(struct archiver *archiver, const char *what, const char *why) {
@@ -210,6 +224,7 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
     next_file(archiver);
     archiver->last_upload_ms = 0;
     archiver->archived_until_ms = 0;
+    archiver->is_pass_unfinished = false;
     archiver->missing_since_ms = 0;
     archiver->base.exists = false;
     archiver->is_active = true;
@@ -322,58 +337,117 @@ static bool leave_gaps(struct archiver *archiver, const struct source_state *sta
     return true;
 }
 
-/* Reads the shard's committed entries until none remain or the file is full. */
-static bool collect_shard(struct archiver *archiver, unsigned shard,
-                          const struct source_shard *remote) {
-    struct archive_part *part = &archiver->file.parts[shard];
-    if (archiver->file.parts[remote->parent].last < remote->split) {
-        return true; /* a restore needs the parent's SPLIT before the child's entries */
-    }
-    while (part->last < remote->commit && archiver->bytes < ARCHIVE_FILE_TARGET_BYTES &&
-           !cli_interrupted) {
-        uint64_t before = archiver->entries[shard].size;
-        if (!source_read(&archiver->source, remote->node, shard, part->last + 1,
-                         &archiver->entries[shard], &part->last)) {
-            return false;
-        }
-        archiver->bytes += archiver->entries[shard].size - before;
-    }
-    if (part->last >= remote->commit && remote->commit > 0 &&
-        remote->covered_ms > part->covered_ms) {
-        part->covered_ms = remote->covered_ms;
-    }
-    return true;
+/* A restore needs the parent's SPLIT before the child's entries. */
+static bool has_split_entry(const struct archiver *archiver, const struct source_shard *remote) {
+    return archiver->file.parts[remote->parent].last >= remote->split;
 }
 
-/* Retries on another node, because the shard may have moved or the node may have failed. */
-static bool collect_from_other_node(struct archiver *archiver, unsigned shard,
-                                    struct source_state *state) {
-    struct source_shard *remote = &state->shards[shard];
-    unsigned failed = remote->node;
-    for (unsigned i = shard; i < state->n_shards; i++) {
-        state->shards[i].commit = state->shards[i].node != failed ? state->shards[i].commit : 0;
-    }
-    (void)find_sources(archiver, failed, state);
-    return remote->commit > 0 && collect_shard(archiver, shard, remote);
-}
-
-/* Afterwards, all entries that were committed *age_ms before `state` was reported have been
- * collected. *age_ms is UINT64_MAX if that time is unknown. */
-static bool collect(struct archiver *archiver, struct source_state *state, uint64_t *age_ms) {
-    *age_ms = 0;
+/* `state` was reported after `queried_ms`. */
+static void begin_pass(struct archiver *archiver, const struct source_state *state,
+                       uint64_t queried_ms) {
+    memset(archiver->goals, 0, sizeof archiver->goals);
     for (unsigned i = 0; i < state->n_shards; i++) {
         const struct source_shard *remote = &state->shards[i];
-        if (!collect_shard(archiver, i, remote) && !collect_from_other_node(archiver, i, state)) {
-            report_failure(archiver, "cannot read log entries", archiver->source.failure);
-            return false;
+        archiver->goals[i] = (struct pass_goal){
+            .commit = remote->commit,
+            .covered_ms = remote->covered_ms,
+            .until_ms = remote->age_ms < queried_ms ? queried_ms - remote->age_ms : 0};
+    }
+}
+
+/* Prepares reads for up to `n_max` shards that have not reached their goals. */
+static unsigned choose_reads(const struct archiver *archiver, const struct source_state *state,
+                             struct source_read *reads, unsigned n_max) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < state->n_shards && n < n_max; i++) {
+        const struct source_shard *remote = &state->shards[i];
+        uint64_t last = archiver->file.parts[i].last;
+        if (last < archiver->goals[i].commit && last < remote->commit &&
+            has_split_entry(archiver, remote)) {
+            reads[n++] = (struct source_read){.node = remote->node, .shard = i, .index = last + 1};
         }
-        bool has_all = remote->commit > 0 && archiver->file.parts[i].last >= remote->commit;
-        uint64_t own_ms = has_all ? remote->age_ms : UINT64_MAX;
-        *age_ms = own_ms > *age_ms ? own_ms : *age_ms;
+    }
+    return n;
+}
+
+static bool is_file_full(const struct archiver *archiver) {
+    return archiver->bytes >= ARCHIVE_FILE_TARGET_BYTES;
+}
+
+/* Adds the entries to the file until it is full, and frees them. */
+static void append_reads(struct archiver *archiver, struct source_read *reads, unsigned n) {
+    for (unsigned i = 0; i < n; i++) {
+        struct source_read *read = &reads[i];
+        if (!is_file_full(archiver)) {
+            buffer_append_slice(&archiver->entries[read->shard], buffer_slice(&read->entries));
+            archiver->file.parts[read->shard].last = read->last;
+            archiver->bytes += read->entries.size;
+        }
+        buffer_free(&read->entries);
+    }
+}
+
+/* Finds other sources after a failed read, because the shard may have moved or the node may have
+ * failed. Returns false if no other node has the shard. */
+static bool replace_source(struct archiver *archiver, const struct source_read *failed,
+                           struct source_state *state) {
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        struct source_shard *remote = &state->shards[i];
+        if (remote->node == failed->node && archiver->file.parts[i].last < remote->commit) {
+            remote->commit = 0;
+        }
+    }
+    (void)find_sources(archiver, failed->node, state);
+    return state->shards[failed->shard].commit > 0;
+}
+
+/* Reads entries until the goals are reached or the file is full. Shards with few new entries are
+ * read concurrently, so that the duration does not grow by a round trip for each shard. Large
+ * replies reduce the concurrency, because entries that do not fit in the file are read again. */
+static bool collect(struct archiver *archiver, struct source_state *state) {
+    struct source_read reads[SOURCE_READS_MAX];
+    bool has_failed[LIMIT_SHARDS] = {false};
+    unsigned concurrency = 1;
+    unsigned n;
+    while (!is_file_full(archiver) && !cli_interrupted &&
+           (n = choose_reads(archiver, state, reads, concurrency)) > 0) {
+        uint64_t bytes_before = archiver->bytes;
+        const struct source_read *failed = source_read(&archiver->source, reads, n);
+        append_reads(archiver, reads, n);
+        if (failed != NULL) {
+            if (has_failed[failed->shard] || !replace_source(archiver, failed, state)) {
+                report_failure(archiver, "cannot read log entries", archiver->source.failure);
+                return false;
+            }
+            has_failed[failed->shard] = true;
+        }
+        if (archiver->bytes - bytes_before >= LARGE_BATCH_BYTES) {
+            concurrency = (concurrency + 1) / 2;
+        } else if (concurrency < SOURCE_READS_MAX) {
+            concurrency *= 2;
+        }
     }
     /* Every node has shard 0, so its best source becomes the preferred node. */
     archiver->source.at = state->shards[0].node;
     return true;
+}
+
+/* Advances the covered time of each shard that has reached its goal. Returns the time until which
+ * the entries of all shards are collected, or 0 if that is unknown. */
+static uint64_t advance_times(struct archiver *archiver, const struct source_state *state) {
+    uint64_t until_ms = UINT64_MAX;
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        const struct pass_goal *goal = &archiver->goals[i];
+        struct archive_part *part = &archiver->file.parts[i];
+        bool has_all = goal->commit > 0 && part->last >= goal->commit &&
+                       has_split_entry(archiver, &state->shards[i]);
+        if (has_all && goal->covered_ms > part->covered_ms) {
+            part->covered_ms = goal->covered_ms;
+        }
+        uint64_t own_ms = has_all ? goal->until_ms : 0;
+        until_ms = own_ms < until_ms ? own_ms : until_ms;
+    }
+    return until_ms;
 }
 
 static void report(struct archiver *archiver) {
@@ -394,7 +468,6 @@ static void report(struct archiver *archiver) {
 
 /* Sets *more if further entries are waiting to be archived. */
 static void archive_once(struct archiver *archiver, struct source_state *state, bool *more) {
-    uint64_t age_ms;
     uint64_t queried_ms = clock_monotonic_ms();
     *more = false;
     if (!source_find_nodes(&archiver->source) || !source_query_state(&archiver->source, state)) {
@@ -412,17 +485,23 @@ static void archive_once(struct archiver *archiver, struct source_state *state, 
     follow_splits(&archiver->file, state);
     bool all_answered = find_sources(archiver, archiver->source.at, state);
     postpone_gaps(archiver, state, all_answered);
-    if (!leave_gaps(archiver, state) || !collect(archiver, state, &age_ms)) {
+    bool is_continued = archiver->is_pass_unfinished;
+    archiver->is_pass_unfinished = false; /* an unreadable shard must not prevent the next pass */
+    if (!is_continued) {
+        begin_pass(archiver, state, queried_ms);
+    }
+    if (!leave_gaps(archiver, state) || !collect(archiver, state)) {
         return;
     }
-    bool is_full = archiver->bytes >= ARCHIVE_FILE_TARGET_BYTES;
+    uint64_t until_ms = advance_times(archiver, state);
+    archiver->is_pass_unfinished = is_file_full(archiver);
     if (!put_file(archiver)) {
         return;
     }
-    if (age_ms < queried_ms && queried_ms - age_ms > archiver->archived_until_ms) {
-        archiver->archived_until_ms = queried_ms - age_ms;
+    if (until_ms > archiver->archived_until_ms) {
+        archiver->archived_until_ms = until_ms;
     }
-    *more = is_full;
+    *more = archiver->is_pass_unfinished || is_continued;
     report(archiver);
     clear_failure(archiver);
     archive_base_ensure(&archiver->base, archiver->cli, archiver->store, archiver->location,

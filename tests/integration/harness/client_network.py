@@ -1,4 +1,4 @@
-"""A network between clients and a local port that a test can cut, without root."""
+"""A network between clients and a local port that a test can cut or delay, without root."""
 
 import contextlib
 import socket
@@ -11,6 +11,8 @@ class ClientNetwork:
         self._target = ("127.0.0.1", target_port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        self.request_delay_s = 0.0
+        self.n_delays = 0  # Requests that are sent together share a delay.
         self._is_up = threading.Event()
         self._is_up.set()
         threading.Thread(target=self._accept, daemon=True).start()
@@ -35,14 +37,17 @@ class ClientNetwork:
         with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
             replies = threading.Thread(target=self._copy, args=(server, client), daemon=True)
             replies.start()
-            self._copy(client, server)
+            self._copy(client, server, is_request=True)
             replies.join()
 
-    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+    def _copy(self, source: socket.socket, sink: socket.socket, is_request: bool = False) -> None:
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
                 self._is_up.wait()
+                if is_request and self.request_delay_s:
+                    self.n_delays += 1
+                    time.sleep(self.request_delay_s)
                 sink.sendall(data)
         self._is_up.wait()
         with contextlib.suppress(OSError):
