@@ -696,6 +696,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "nodes hear that all is archived although entries are missing",
         "integration/ends_early", "client/cli/backup/command_archive.c",
         "uint64_t own_ms = has_all ? goal->until_ms : 0;", "uint64_t own_ms = goal->until_ms;"),
+    "unknown-age-is-the-uptime": (
+        "an archiver that has not finished a pass reports the archive as complete until its boot",
+        "integration/archiver_on_a_rebooted_host", "client/cli/backup/command_archive.c",
+        "bool is_known = archiver->archived_until_ms > 0;", "bool is_known = true;"),
     "archiver-restarts-its-pass": (
         "busy shards fill every file and keep the later shards out of the archive",
         "integration/no_file_can_hold_all_shards", "client/cli/backup/command_archive.c",

@@ -80,8 +80,8 @@ struct archiver {
     uint64_t last_upload_ms;  /* when the last file was written, or 0 */
     uint64_t last_entries_ms; /* when the last file with entries was written */
 
-    /* A pass archives what all shards had committed when it began. It keeps these goals until it
-     * has reached them, in as many files as that takes, so that no shard is starved. */
+    /* A pass archives what all shards had committed when it began. It keeps these goals while it
+     * fills files, so that busy shards do not starve the others. A failure ends it early. */
     struct pass_goal goals[LIMIT_SHARDS];
     bool is_pass_unfinished; /* the last file was full */
 };
@@ -414,7 +414,7 @@ static bool collect(struct archiver *archiver, struct source_state *state) {
         uint64_t bytes_before = archiver->bytes;
         const struct source_read *failed = source_read(&archiver->source, reads, n);
         append_reads(archiver, reads, n);
-        if (failed != NULL) {
+        if (failed != NULL && !is_file_full(archiver)) {
             if (has_failed[failed->shard] || !replace_source(archiver, failed, state)) {
                 report_failure(archiver, "cannot read log entries", archiver->source.failure);
                 return false;
@@ -452,8 +452,11 @@ static uint64_t advance_times(struct archiver *archiver, const struct source_sta
 
 static void report(struct archiver *archiver) {
     uint64_t now = clock_monotonic_ms();
+    /* Time 0 is this host's boot, which may be much later than the end of the archive. */
+    bool is_known = archiver->archived_until_ms > 0;
     struct source_report report = {.writer = archiver->writer,
-                                   .age_ms = now - archiver->archived_until_ms,
+                                   .age_ms =
+                                       is_known ? now - archiver->archived_until_ms : INT64_MAX,
                                    .gaps = archiver->gaps,
                                    .location = target_id(archiver->store),
                                    .n_shards = archiver->file.n_shards};
@@ -466,7 +469,7 @@ static void report(struct archiver *archiver) {
 
 /* --- one iteration ---------------------------------------------------------------------------- */
 
-/* Sets *more if further entries are waiting to be archived. */
+/* Sets *more if further entries may be waiting to be archived. */
 static void archive_once(struct archiver *archiver, struct source_state *state, bool *more) {
     uint64_t queried_ms = clock_monotonic_ms();
     *more = false;

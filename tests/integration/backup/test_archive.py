@@ -249,6 +249,12 @@ class ArchiveTest(Archives):
             self.assertEqual(client.call("DBSIZE"), 128)
 
     def test_an_archive_that_ends_early_promises_no_more(self) -> None:
+        self.check_early_end(reboots=False)
+
+    def test_an_archiver_on_a_rebooted_host_promises_no_more(self) -> None:
+        self.check_early_end(reboots=True)
+
+    def check_early_end(self, reboots: bool) -> None:
         """A place that is full has the first of many writes. That shows, and the moment after them
         cannot be restored."""
         if SmallDisk.why_not():
@@ -266,7 +272,13 @@ class ArchiveTest(Archives):
         time.sleep(0.3)
         moment = time.time()
         time.sleep(0.3)
-        archiver.process.send_signal(signal.SIGCONT)
+        if reboots:
+            archiver.process.kill()
+            time.sleep(1)  # The new monotonic clock must begin after the moment.
+            new_clock = ("unshare", "--time", "--monotonic", str(-int(time.monotonic())))
+            archiver = Archiver(self, cluster, place, under=new_clock)
+        else:
+            archiver.process.send_signal(signal.SIGCONT)
         archiver.wait_says("cannot write")
         failed = time.time()
         age = "invokekv_snapshot_age_seconds"

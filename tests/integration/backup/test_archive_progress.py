@@ -141,7 +141,7 @@ class ArchiveProgressTest(Archives):
         self.succeeds(cluster, "cluster", "split", parents[1])
         write_each(cluster[1], later)
         self.wait_full_files(2)
-        # Each file begins with a status request. The node is to fail during the reads that follow.
+        # Each file begins with a status request. Kill the node during the reads that follow.
         n_delays = self.network.n_delays
         wait_for(lambda: self.network.n_delays >= n_delays + 6, "reads for the next file")
         cluster[1].kill()
